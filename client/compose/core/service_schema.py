@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from client.compose.core import readers as r
 from client.compose.core.commands import read_command, read_health_test
+from client.compose.core.host_access import DEVICE_REQUESTS, read_device, read_gpus, read_namespace
 from client.compose.core.mounts import read_mount, read_tmpfs
 from client.compose.core.ports import read_ports
 from client.compose.core.report import InvalidValue
@@ -16,10 +17,8 @@ from client.compose.core.values import Value
 
 _RESTART: Final = re.compile(r"|no|always|unless-stopped|on-failure(?::[0-9]{0,9})?")
 _VALUES_PER_SERVICE: Final = 40  # even the smallest service becomes a whole spec
-_NO_DEVICES: Final = "a service cannot use the node's devices"
 _NO_FIXED_ADDRESS: Final = "the managers assign the addresses of tasks"
 _NO_HOOKS: Final = "a service has no hooks"
-_OWN_NAMESPACES: Final = "each task has its own namespaces"
 _USE_CPUS: Final = "limit a service's CPU time with cpus"
 
 TEXTS: Final = r.list_of(r.read_text)
@@ -72,7 +71,7 @@ def _read_network_mode(value: Value) -> Any:
             reason = "the service would have a network; use one with `internal: true`"
             return refused(reason, even_if_docker_ignores=True)(value)
         case _:
-            return refused(_OWN_NAMESPACES)(value)
+            return refused("each task has its own namespaces")(value)
 
 
 def _read_attachment(value: Value) -> Any:
@@ -153,7 +152,7 @@ _AMOUNTS: Final = {"cpus": r.read_nano_cpus, "memory": r.read_size}
 _RESERVATIONS: Final = {
     **_AMOUNTS,
     "generic_resources": r.list_of(_GENERIC_RESOURCE),
-    "devices": compose_only(refused(f"{_NO_DEVICES}; see generic_resources")),
+    "devices": compose_only(DEVICE_REQUESTS),
 }
 _DEPLOY: Final = r.section_of(
     {
@@ -226,8 +225,11 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "volumes": r.list_of(read_mount),
     "working_dir": r.read_text,
     # docker stack deploy accepts and ignores the following keys.
+    **dict.fromkeys(("cgroupns_mode", "ipc", "pid", "userns_mode"), read_namespace),
+    "devices": ignored_by_docker(r.list_of(read_device)),
     "network_mode": _read_network_mode,
     "oom_score_adj": ignored_by_docker(r.read_int),
+    "privileged": ignored_by_docker(r.read_bool, "false"),
     "security_opt": ignored_by_docker(r.list_of(read_security_option)),
     "shm_size": ignored_by_docker(r.read_size),
     "tmpfs": ignored_by_docker(r.one_or_list_of(read_tmpfs)),
@@ -238,19 +240,16 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "external_links": _read_links,
     "links": _read_links,
     "cgroup_parent": refused("the node chooses the cgroups of tasks"),
-    "cgroupns_mode": refused(_OWN_NAMESPACES, "private"),
     "credential_spec": refused("it is for Windows containers", even_if_docker_ignores=True),
-    "devices": refused(_NO_DEVICES),
-    "ipc": refused(_OWN_NAMESPACES, "private"),
     "mac_address": refused(_NO_FIXED_ADDRESS),
-    "pid": refused(_OWN_NAMESPACES),
-    "privileged": refused("a service cannot be privileged; see cap_add", "false"),
-    "userns_mode": refused("the node's settings choose the user namespace"),
 }
 _COMPOSE_KEYS: Final[dict[str, r.Reader]] = {
+    "cgroup": read_namespace,
     "cpus": r.read_nano_cpus,
+    "device_cgroup_rules": TEXTS,
     "dns_opt": TEXTS,
     "extends": r.short_or_long(r.shorthand_for("service"), _EXTENDS),
+    "gpus": read_gpus,
     "group_add": TEXTS,
     "label_file": r.one_or_list_of(r.shorthand_for("path", r.read_path)),
     "mem_limit": r.read_size,
@@ -261,6 +260,7 @@ _COMPOSE_KEYS: Final[dict[str, r.Reader]] = {
     "platform": r.read_text,
     "profiles": TEXTS,
     "scale": r.read_count,
+    "uts": read_namespace,
     "annotations": ignored("a service has only labels"),
     "attach": ignored("a deploy shows no logs"),
     "cpu_shares": ignored("tasks have equal weights; see deploy.resources.reservations"),
@@ -268,7 +268,6 @@ _COMPOSE_KEYS: Final[dict[str, r.Reader]] = {
     "pull_policy": ignored("each node pulls the image that the deploy has resolved"),
     "pull_refresh_after": ignored("each node pulls the image that the deploy has resolved"),
     "blkio_config": refused("a service has no limits on block devices"),
-    "cgroup": refused(_OWN_NAMESPACES, "private"),
     "cpu_count": refused(_USE_CPUS, "0"),
     "cpu_percent": refused(_USE_CPUS, "0"),
     "cpu_period": refused(_USE_CPUS, "0"),
@@ -276,8 +275,6 @@ _COMPOSE_KEYS: Final[dict[str, r.Reader]] = {
     "cpu_rt_period": refused(_USE_CPUS, "0"),
     "cpu_rt_runtime": refused(_USE_CPUS, "0"),
     "cpuset": refused(_USE_CPUS),
-    "device_cgroup_rules": refused(_NO_DEVICES),
-    "gpus": refused(f"{_NO_DEVICES}; see deploy.resources.reservations.generic_resources"),
     "models": refused("Skep runs no models"),
     "oom_kill_disable": refused("see oom_score_adj", "false"),
     "post_start": refused(_NO_HOOKS),
@@ -285,8 +282,7 @@ _COMPOSE_KEYS: Final[dict[str, r.Reader]] = {
     "provider": refused("a service needs an image"),
     "runtime": refused("the node's settings choose the runtime", "runc"),
     "storage_opt": refused("a service has no storage options"),
-    "use_api_socket": refused("mount /var/run/docker.sock instead", "false"),
-    "uts": refused(_OWN_NAMESPACES),
+    "use_api_socket": refused("ask for a limited socket by the label skep.socket.role", "false"),
     "volume_driver": refused("set the driver under the top-level key volumes"),
     "volumes_from": refused("mount the same named volume in both services"),
 }

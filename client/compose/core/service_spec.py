@@ -29,6 +29,7 @@ from api.types.stacks import IMAGE_LABEL
 from api.types.tasks import Placement, PlacementPreference, RestartPolicy, SpreadOver, TaskSpec
 from client.compose.core import dependencies
 from client.compose.core.container_spec import convert_container
+from client.compose.core.host_access import convert_host_access
 from client.compose.core.namespace import DEFAULT_NETWORK, PREDEFINED_NETWORKS, Namespace
 from client.compose.core.ports import convert_ports, list_publish_addresses
 from client.compose.core.report import Report
@@ -82,6 +83,7 @@ def _convert_labels(
             conditions, labels.get(dependencies.LABEL, "")
         ),
         publish_address.LABEL: list_publish_addresses(service.get("ports", ())),
+        **convert_host_access(service, namespace.report),
     }
     for label, entries in additions.items():
         if entries:

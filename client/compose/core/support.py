@@ -19,10 +19,15 @@ def compose_only(read: Reader) -> Reader:
     return read_in_compose_dialect
 
 
-def ignored_by_docker(read: Reader) -> Reader:
+def ignored_by_docker(read: Reader, *defaults: str) -> Reader:
     """Mark a key that has an equivalent, but that `docker stack deploy` accepts and ignores."""
-    unsupported = Unsupported(with_dialect_hint("ignored"))
-    return lambda value: read(value) if value.report.is_compose else unsupported
+
+    def read_or_ignore(value: Value) -> Any:
+        if value.report.is_compose:
+            return read(value)
+        return Unsupported("" if _is_default(value, defaults) else with_dialect_hint("ignored"))
+
+    return read_or_ignore
 
 
 def ignored(reason: str, *defaults: str) -> Reader:

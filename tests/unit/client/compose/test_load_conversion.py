@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from api.host_labels import PREFIX, check_host_labels
 from api.types.services import ReplicatedJob
 from tests.unit.client.compose.conftest import (
     Folder,
@@ -79,6 +80,40 @@ def test_key_of_compose_has_its_equivalent(
     for part in path.split("."):
         actual = actual[part]
     assert (actual, loaded.warnings) == (expected, ())
+
+
+_RESERVE = "deploy: {resources: {reservations: {devices: [%s]}}}"
+
+
+@pytest.mark.parametrize(
+    ("keys", "expected"),
+    [
+        ("privileged: true", {"privileged": "true"}),
+        ("privileged: false\n    ipc: private", {}),
+        ("pid: host\n    uts: host\n    cgroup: host", {"namespaces": "pid,uts,cgroup"}),
+        ("ipc: host\n    userns_mode: host", {"namespaces": "ipc,userns"}),
+        (
+            "devices: [/dev/fuse, a.com/b=c, {source: /dev/a, target: /dev/b, permissions: r}]",
+            {"devices": "/dev/fuse,a.com/b=c,/dev/a:/dev/b:r"},
+        ),
+        ("device_cgroup_rules: ['c 1:* r']", {"device-cgroup-rules": "c 1:* r"}),
+        ("gpus: all", {"gpus": "all"}),
+        ("gpus: [{device_ids: ['0', '3']}]", {"gpus": "device=0,3"}),
+        (_RESERVE % "{driver: nvidia, count: 2, capabilities: [gpu]}", {"gpus": "2"}),
+        (_RESERVE % "{driver: cdi, device_ids: [a.com/b=c]}", {"devices": "a.com/b=c"}),
+        (
+            "security_opt: [apparmor=web, systempaths=unconfined, seccomp=unconfined]",
+            {"security-opt": "systempaths=unconfined,apparmor=web"},
+        ),
+    ],
+)
+def test_privileges_become_labels(folder: Folder, keys: str, expected: dict[str, str]) -> None:
+    loaded = folder.load(compose_file(keys))
+
+    labels = get_service(loaded).Labels
+    actual = {key.removeprefix(PREFIX): labels[key] for key in labels if key.startswith(PREFIX)}
+    assert (actual, loaded.warnings) == (expected, ())
+    check_host_labels(get_service(loaded))
 
 
 def test_seccomp_profile_is_loaded_from_its_file(folder: Folder) -> None:

@@ -50,7 +50,10 @@ from tests.unit.client.compose.conftest import Folder, compose_file, stack_file
         ("extends: wbe", "extends: compose.yaml has no service wbe; did you mean web?"),
         ("scale: 1\n    deploy: {replicas: 2}", "scale: differs from deploy.replicas"),
         ("memswap_limit: 1g", "memswap_limit: needs a mem_limit"),
-        ("privileged: true", "privileged: not supported: a service cannot be privileged"),
+        ("pid: service:db", "pid: not supported: a task has its own namespaces"),
+        ("devices: [fuse]", "devices[0]: must be /dev/NAME"),
+        ("gpus: [{count: 1}, {count: 2}]", "gpus[1]: a service has only one request for GPUs"),
+        ("gpus: [{count: 1, device_ids: [a]}]", "gpus[0].count: cannot be combined"),
         ("tmpfs: /a:uid=1", "tmpfs: a service's tmpfs has only the options"),
     ],
 )
@@ -113,15 +116,15 @@ def test_all_errors_are_listed_with_the_warnings_that_may_explain_them(folder: F
 
 def test_key_that_docker_ignores_is_only_a_warning_in_its_dialect(folder: Folder) -> None:
     assert folder.load(stack_file("privileged: true")).warnings == (
-        "compose.yaml:4: services.web.privileged: ignored, as with docker stack deploy: "
-        "a service cannot be privileged; see cap_add",
+        "compose.yaml:4: services.web.privileged: ignored, as with docker stack deploy; "
+        "a top-level `name:` selects Compose's rules",
     )
 
 
 def test_unsupported_key_that_a_later_file_turns_off_is_not_reported(folder: Folder) -> None:
-    folder.write("compose.override.yaml", stack_file("privileged: false\n    build: !reset"))
+    folder.write("compose.override.yaml", stack_file("pid: private\n    build: !reset"))
 
-    assert folder.load(compose_file("privileged: true\n    build: .")).warnings == ()
+    assert folder.load(compose_file("pid: service:db\n    build: .")).warnings == ()
 
 
 def test_no_break_space_is_named(folder: Folder) -> None:
