@@ -138,6 +138,8 @@ async def _serve(
     while await signals.get() == signal.SIGHUP:
         await _reload(live_settings, read_config, engine.system)
         engine.containers.trust.preload()
+        if swarm.membership.node is not None:
+            swarm.membership.node.check_description()
     notify("STOPPING=1")
     if await should_stop_containers(config.settings.exec_root):
         live_settings.current = replace(live_settings.current, live_restore=False)

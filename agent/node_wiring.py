@@ -24,6 +24,7 @@ from agent.adapters.engine_attachments import ManagerAttachments
 from agent.adapters.engine_executor import EngineExecutor
 from agent.adapters.engine_logs import EngineLogs
 from agent.adapters.engine_overlay import EngineOverlay
+from agent.adapters.limited_sockets import LimitedSockets
 from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsTaskFiles
 from agent.core.node_state import SavedNodeState
@@ -68,7 +69,7 @@ def new_node(
     app: ASGIApp,
     access: AccessReplica,
 ) -> SwarmNode:
-    """Create a node with this state, without starting it. `app` serves tunnelled requests."""
+    """Create a node with this state, without starting it. `app` serves tunnels and sockets."""
     random = SystemRandom().random
     certificates = NodeCertificates(
         DiskCertificates(file.directory),
@@ -85,17 +86,20 @@ def new_node(
         lambda: nodes[0].data_path_address,
     )
     engine.overlay.state.attachments = ManagerAttachments(overlays)
+    settings = engine.containers.settings
     worker = TaskWorker(
         WorkerEnv(
             executor=EngineExecutor(engine.containers, engine.overlay.state),
             files=create_task_files(engine.containers),
             credential_files=_create_credential_files(engine.containers),
+            sockets=LimitedSockets(settings.current.exec_root / "sockets", app),
             records=TaskDatabase(file.directory / "tasks.db"),
             logs=EngineLogs(engine.containers),
             clock=clock,
             random=random,
             node=lambda: _get_node_info(certificates.node_id),
             networks=overlays,
+            get_allowed_privileges=lambda: settings.current.allow_service_privileges,
         )
     )
     counters = KernelCounters(lambda: list_task_processes(engine.containers.store.all()), clock)

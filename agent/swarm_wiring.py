@@ -113,7 +113,8 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
 
     async def describe_node() -> NodeDescription:
         system = replace(engine.system, cluster=NoCluster())
-        return build_node_description(await info(system), system.version)
+        privileges = system.settings.current.allow_service_privileges
+        return build_node_description(await info(system), system.version, privileges)
 
     async def new_node(state: SavedNodeState) -> SwarmNode:
         node_wiring = await asyncio.to_thread(_import_node_wiring)

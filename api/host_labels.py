@@ -7,7 +7,7 @@ store. Each privilege has the name of its entitlement.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import Final
 
@@ -15,6 +15,7 @@ from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
 from api.label_values import LabelSyntax, label_error, parse_boolean, parse_label, unquote
+from api.types.nodes import NodeDescription, PluginDescription
 from api.types.services import ServiceSpec
 
 PREFIX: Final = "skep.host."
@@ -134,6 +135,11 @@ def list_privileges(labels: Mapping[str, str]) -> tuple[Privilege, ...]:
     except InvalidSpec:
         return ()
     return () if access is None else tuple(dict.fromkeys(access.privileges.values()))
+
+
+def is_allowed_by(node: NodeDescription, privileges: Iterable[str]) -> bool:
+    """Return whether a node reports that it allows all of these privileges."""
+    return all(PluginDescription(PLUGIN_TYPE, name) in node.Engine.Plugins for name in privileges)
 
 
 def check_host_labels(spec: ServiceSpec) -> None:

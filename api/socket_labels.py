@@ -23,6 +23,8 @@ CONTAINER_ROLE: Final = "com.docker.swarm.socket.role"
 CONTAINER_SCOPE: Final = "com.docker.swarm.socket.scope"
 """The labels by which a task's container records the grant of its socket."""
 
+NO_OWN_SCOPE: Final = "the service is in no stack: name a scope, or * for the whole cluster"
+
 _NAME: Final = r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}"
 _ROLE_SYNTAX: Final = LabelSyntax(re.compile(_NAME), "write the name of a role, such as viewer")
 _SCOPE_SYNTAX: Final = LabelSyntax(

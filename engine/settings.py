@@ -78,6 +78,7 @@ class Settings:
     debug: bool = False
     labels: tuple[str, ...] = ()
     generic_resources: tuple[GenericResource, ...] = ()
+    allow_service_privileges: tuple[str, ...] = ()
     live_restore: bool = True
     shutdown_timeout_s: int = 15
     default_stop_timeout_s: int = 10

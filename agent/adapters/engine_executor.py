@@ -22,6 +22,7 @@ from api.references import parse_normalized
 from api.signals import parse_signal
 from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.containers import ContainerCreateRequest
+from engine.containers.api_socket import remount_limited_socket
 from engine.containers.create import create
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
@@ -117,6 +118,12 @@ class EngineExecutor:
         async with self._start_semaphore:
             with suppress(NotModified):
                 await start(self._env, container_id)
+
+    async def remount_socket(self, container_id: str) -> None:
+        """Mount the current limited socket in the container, if it runs."""
+        record = self._get_record(container_id)
+        if record.state.has_process:
+            await remount_limited_socket(self._env, record)
 
     def inspect(self, container_id: str) -> RunningContainer:
         """Return the container's pid and published ports."""

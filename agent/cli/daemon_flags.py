@@ -27,6 +27,7 @@ _REPEATABLE_FLAGS = {
     "default-ulimits": ("default-ulimit", "NAME=SOFT[:HARD]"),
     "features": ("feature", "NAME[=BOOL]"),
     "runtimes": ("add-runtime", "NAME=PATH"),
+    "allow-service-privileges": ("allow-service-privilege", "NAME"),
     "node-generic-resources": ("node-generic-resource", "KIND=VALUE"),
 }
 _SHORT_FLAGS = {

@@ -76,5 +76,7 @@ HELP: Mapping[str, str] = {
     "max-concurrent-uploads": "maximum number of concurrent layer uploads",
     "max-download-attempts": "attempts to download a layer before a pull fails",
     "swarm-default-advertise-addr": "address or interface that a node advertises in a swarm",
+    "allow-service-privileges": "privilege that services may have on this node: privileged, "
+    "devices, host-namespaces or security-options",
     "node-generic-resources": "resource of this node that services can reserve",
 }

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
+from api import host_labels
 from api.types.nodes import EngineDescription, NodeDescription, Platform, PluginDescription
 from api.types.resources import ResourceObject
 from api.types.system import SystemInfo
@@ -10,10 +13,13 @@ from api.wire_version import version_plugins
 _NANO_CPUS_PER_CPU = 1_000_000_000
 
 
-def build_node_description(info: SystemInfo, version: str) -> NodeDescription:
+def build_node_description(
+    info: SystemInfo, version: str, privileges: Iterable[str] = ()
+) -> NodeDescription:
     """Return the node description without `TLSInfo`, which comes from the certificate.
 
     `version` is Skep's version, so that `docker node ls` shows the progress of an upgrade.
+    `privileges` are those that the node allows to services.
     If the configuration sets a label twice, the last value wins.
     """
     plugins = {
@@ -21,6 +27,7 @@ def build_node_description(info: SystemInfo, version: str) -> NodeDescription:
         "Network": info.Plugins.Network,
         "Authorization": info.Plugins.Authorization or [],
         "Log": info.Plugins.Log,
+        host_labels.PLUGIN_TYPE: list(set(privileges)),
     }
     labels = (label.partition("=") for label in info.Labels)
     return NodeDescription(

@@ -6,14 +6,16 @@ Source of names, labels and fields: Docker's containers of services, as `docker 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from agent.core.host_access import with_host_access
 from agent.core.host_bindings import build_port_bindings
 from agent.core.privileges import build_security_options
+from agent.core.socket_grant import build_socket_labels
 from api.container_templates import TemplateContext, expand_container
 from api.errors import InvalidArgument, NoSuchNetwork, Unsupported
 from api.templates.limits import Budget
@@ -52,21 +54,24 @@ class TaskContainer:
 
 
 def build_task_container(
-    task: AssignedTask, node: TemplateNodeInfo, networks: Mapping[str, ClusterNetwork]
+    task: AssignedTask,
+    node: TemplateNodeInfo,
+    networks: Mapping[str, ClusterNetwork],
+    allowed_privileges: Collection[str] = (),
 ) -> TaskContainer:
-    """Return the container of a task, without its secrets and configs.
+    """Return the container of a task, without its secrets, configs and socket.
 
     Errors:  InvalidArgument and others for an invalid spec, TemplateError; Unsupported for features
-             that this node lacks; NoSuchNetwork.
+             that this node lacks; PrivilegeNotAllowed; NoSuchNetwork.
     """
     spec = expand_container_spec(task, node)
     host_config = replace(
-        _build_host_config(task, spec),
+        with_host_access(_build_host_config(task, spec), task, allowed_privileges),
         NetworkMode=_choose_network_mode(task, networks),
         **_build_resource_limits(task),
     )
     request = ContainerCreateRequest(
-        Labels=_build_labels(task, spec),
+        Labels=_build_labels(task, spec) | build_socket_labels(task),
         StopSignal=spec.StopSignal or UNSET,
         StopTimeout=_get_stop_timeout_s(spec),
         Tty=spec.TTY,

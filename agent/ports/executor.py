@@ -62,6 +62,10 @@ class Executor(Protocol):
         """Start the container; do nothing if it is already running."""
         ...
 
+    async def remount_socket(self, container_id: str) -> None:
+        """Give a running container the limited socket that has replaced the one it mounts."""
+        ...
+
     def inspect(self, container_id: str) -> RunningContainer:
         """Return the container's pid (0 if it is not running) and its published ports."""
         ...

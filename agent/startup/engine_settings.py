@@ -15,6 +15,7 @@ from agent.core.generic_resources import parse_generic_resources
 from agent.startup.builder_options import to_builder_settings
 from agent.startup.options import DaemonOptions
 from api.errors import InvalidArgument, SkepError
+from api.host_labels import Privilege
 from api.types.containers import LogConfig
 from api.types.trust import TrustPolicy
 from engine.core.logs.log_options import check_log_config
@@ -206,6 +207,11 @@ def _check_modes(settings: Settings) -> None:
     check_choice("default-cgroupns-mode", settings.default_cgroupns_mode, ("", "host", "private"))
 
 
+def _check_privileges(settings: Settings) -> None:
+    for privilege in settings.allow_service_privileges:
+        check_choice("allow-service-privileges", privilege, tuple(Privilege))
+
+
 def _check_userns_remap(settings: Settings) -> None:
     if settings.userns_remap.count(":") > 1 or settings.userns_remap.startswith(":"):
         raise InvalidConfiguration(
@@ -227,6 +233,7 @@ _CHECKS = (
     _check_addresses,
     _check_numbers,
     _check_modes,
+    _check_privileges,
     _check_userns_remap,
     _check_logs,
 )

@@ -37,8 +37,8 @@ class ProxyOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rena
 class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     """The options from the configuration file and the flags; UNSET if given in neither.
 
-    The names are dockerd's, except for allow-plain-tcp, auto-unlock, firewall-table, log-format,
-    monitor-cgroup, monitor-path and trust-policy.
+    The names are dockerd's, except for allow-plain-tcp, allow-service-privileges, auto-unlock,
+    firewall-table, log-format, monitor-cgroup, monitor-path and trust-policy.
     """
 
     hosts: list[str] | UnsetType = UNSET
@@ -113,6 +113,7 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     trust_policy: str | UnsetType = UNSET
     swarm_default_advertise_addr: str | UnsetType = UNSET
     auto_unlock: AutoUnlockSettings | UnsetType = UNSET
+    allow_service_privileges: list[str] | UnsetType = UNSET
     node_generic_resources: list[str] | UnsetType = UNSET
 
 

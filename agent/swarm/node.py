@@ -110,6 +110,11 @@ class SwarmNode:
         if self._session is not None:
             await self._session.pause()
 
+    def check_description(self) -> None:
+        """Tell the managers if a reload of the settings has changed the node's description."""
+        if self._session is not None:
+            self._session.check_description()
+
     async def stop(self) -> None:
         """Stop the session and the manager, but keep their files."""
         if self._task is not None:

@@ -106,6 +106,11 @@ class ManagerSession:
         self._session_id = ""
         self._failures = 0
         self._dispatcher: DispatcherClient | None = None
+        self._may_have_changed = asyncio.Event()
+
+    def check_description(self) -> None:
+        """Register again now if the node's description has changed, and not at the next check."""
+        self._may_have_changed.set()
 
     async def pause(self) -> None:
         """Notify the managers that this agent is restarting; do nothing without a session."""
@@ -182,6 +187,7 @@ class ManagerSession:
                 self._receive_messages(messages),
                 self._heartbeat_loop(dispatcher, first_message),
                 self._wait_for_new_description(request),
+                self._wait_for_reloaded_description(request),
                 self._env.credentials_changed(credentials),
                 *self._env.session_loops(dispatcher, first_message.session_id),
             )
@@ -214,8 +220,17 @@ class ManagerSession:
     async def _wait_for_new_description(self, request: SessionRequest) -> None:
         while True:
             await self._env.clock.sleep(_DESCRIPTION_CHECK_INTERVAL_S)
-            if (await self._env.build_request("")).description != request.description:
+            if await self._is_outdated(request):
                 return
+
+    async def _wait_for_reloaded_description(self, request: SessionRequest) -> None:
+        while await self._may_have_changed.wait():
+            self._may_have_changed.clear()
+            if await self._is_outdated(request):
+                return
+
+    async def _is_outdated(self, request: SessionRequest) -> bool:
+        return (await self._env.build_request("")).description != request.description
 
     def _record_failure(self, address: str, error: SkepError) -> None:
         self._failures += 1

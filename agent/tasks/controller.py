@@ -12,15 +12,18 @@ from dataclasses import dataclass
 
 import structlog
 
+from agent.core.socket_grant import build_principal
 from agent.core.task_files import TaskFile, TaskFileMount
 from agent.core.task_to_container import TaskContainer, get_http_port, task_name
 from agent.ports.executor import Executor, ExitStatus, RunningContainer
 from agent.ports.task_files import TaskFiles
+from agent.ports.task_sockets import TaskSockets
 from agent.secrets.credentials import TaskCredentials
 from agent.tasks.claimed_volumes import check_claimed_volumes, label_claimed_volumes
 from api.change_mode import is_reloadable
 from api.errors import NotFound, SkepError
 from api.secret_variables import find_sources
+from api.socket_labels import ROLE, parse_socket
 from api.types.assignments import AssignedTask
 from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
 from process.durations import parse_duration_ns
@@ -64,6 +67,7 @@ class ControllerEnv:
 
     executor: Executor
     files: TaskFiles
+    sockets: TaskSockets
     credentials: TaskCredentials
     build_container: Callable[[AssignedTask], TaskContainer]
     build_files: Callable[[AssignedTask], Awaitable[Sequence[TaskFile]]]
@@ -102,7 +106,7 @@ class TaskController:
         # After the pull, so that credentials do not age during it.
         token_mounts = await self._env.credentials.prepare_token(self._task)
         files = await self._env.build_files(self._task)
-        mounts = [*await self._write_files(files), *token_mounts]
+        mounts = [*await self._write_files(files), *token_mounts, *await self._open_socket()]
         async with self._env.pin_networks(self._task):
             await self._env.executor.create(container, mounts, self._locate_variables(files))
 
@@ -115,6 +119,7 @@ class TaskController:
         container_id = self._require_container()
         if self._task.ID not in await self._env.files.list_task_ids():  # cleared by a reboot
             await self._rewrite_files()
+        await self._reopen_socket(container_id)
         if not self._env.executor.inspect(container_id).pid:
             await self._env.credentials.prepare_start(self._task, self._rewrite_files)
         try:
@@ -145,6 +150,8 @@ class TaskController:
             if not self._has_started and not executor.inspect(container_id).pid:
                 await self._check_exit_before_restart(container_id)
                 return
+            if not self._has_started:
+                await self._reopen_socket(container_id)
             async with race(
                 executor.wait_exit(container_id), executor.wait_unhealthy(container_id)
             ) as (
@@ -203,11 +210,13 @@ class TaskController:
                 exit_code = (await self._env.executor.wait_exit(container_id)).code
             except NotFound:
                 log.info("task.container_gone", task=task_name(self._task))
+        await self._close_socket()
         await self._env.files.remove(self._task.ID)
         return exit_code
 
     async def remove_files(self) -> None:
-        """Delete the secrets and configs of a task that has ended; a failure is only logged."""
+        """Delete the files and the socket of a task that has ended; a failure is only logged."""
+        await self._close_socket()
         try:
             await self._env.files.remove(self._task.ID)
         except SkepError as error:
@@ -232,6 +241,29 @@ class TaskController:
         if container_id is None:
             raise TaskContainerRemoved
         return container_id
+
+    async def _open_socket(self) -> list[TaskFileMount]:
+        """Serve the task's limited socket, if it has one; return its mount."""
+        socket = parse_socket(self._task.ServiceLabels)
+        if socket is None:
+            return []
+        path = await self._env.sockets.open(self._task.ID, build_principal(self._task, socket))
+        return [TaskFileMount(path, socket.path)]
+
+    async def _reopen_socket(self, container_id: str) -> None:
+        """Serve the socket of a container that an earlier daemon may have created.
+
+        A failure is only logged, since it must not end a task whose container runs.
+        """
+        try:
+            if await self._open_socket():
+                await self._env.executor.remount_socket(container_id)
+        except SkepError as error:
+            log.warning("task.socket_not_served", task=task_name(self._task), error=error.message)
+
+    async def _close_socket(self) -> None:
+        if ROLE in self._task.ServiceLabels:
+            await self._env.sockets.close(self._task.ID)
 
     async def _rewrite_files(self) -> None:
         await self._write_files(await self._env.build_files(self._task))

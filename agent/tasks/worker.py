@@ -7,7 +7,7 @@ on disk. Secrets are in memory only.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Collection, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Any
@@ -31,6 +31,7 @@ from agent.ports.random_source import RandomSource
 from agent.ports.task_files import TaskFiles
 from agent.ports.task_logs import TaskLogReader
 from agent.ports.task_records import TaskRecord, TaskRecordStore
+from agent.ports.task_sockets import TaskSockets
 from agent.secrets.credentials import TaskCredentials
 from agent.secrets.file_builder import TaskFileBuilder, has_files
 from agent.secrets.reloader import Reloader, ReloaderEnv
@@ -72,12 +73,14 @@ class WorkerEnv:
     executor: Executor
     files: TaskFiles
     credential_files: CredentialFiles
+    sockets: TaskSockets
     records: TaskRecordStore
     logs: TaskLogReader
     clock: Clock
     random: RandomSource
     node: Callable[[], TemplateNodeInfo]
     networks: OverlaySync
+    get_allowed_privileges: Callable[[], Collection[str]] = tuple
 
 
 class TaskWorker:
@@ -104,6 +107,7 @@ class TaskWorker:
         self._controller_env = ControllerEnv(
             executor=env.executor,
             files=env.files,
+            sockets=env.sockets,
             credentials=self._credentials,
             build_container=self._build_container,
             build_files=self._file_builder.build,
@@ -133,6 +137,7 @@ class TaskWorker:
                 self._restored.set()
                 await asyncio.get_running_loop().create_future()
         finally:
+            await self._env.sockets.close_all()
             await self._env.records.close()
             await self._credentials.close()
 
@@ -245,6 +250,7 @@ class TaskWorker:
         }
         for task_id in await self._env.files.list_task_ids() - active_task_ids:
             await self._env.files.remove(task_id)
+        await self._env.sockets.close_all()  # each runner opens its task's socket again
         assert self._group is not None
         await self._credentials.restore(self._group, active_task_ids)
         for task_id, task in tasks.items():
@@ -375,7 +381,8 @@ class TaskWorker:
             await self._env.records.put(records, networks)
 
     def _build_container(self, task: AssignedTask) -> TaskContainer:
-        return build_task_container(task, self._env.node(), self._assignments.networks)
+        allowed = self._env.get_allowed_privileges()
+        return build_task_container(task, self._env.node(), self._assignments.networks, allowed)
 
     def _pin_networks(self, task: AssignedTask) -> AbstractAsyncContextManager[None]:
         networks = self._assignments.networks

@@ -13,6 +13,7 @@ from engine.containers.record import ContainerRecord
 from engine.core.runtime.docker_socket import (
     format_other_engine_warning,
     is_docker_socket,
+    is_limited_socket,
     may_be_socket,
     with_socket,
 )
@@ -65,15 +66,24 @@ async def remount_api_sockets(env: ContainersEnv, record: ContainerRecord) -> No
         return
     sockets = await env.files.resolve_sockets([mount.source for mount in binds])
     for mount in binds:
-        if sockets.get(mount.source) not in own_sockets:
-            continue
-        try:
-            await env.files.remount_socket(
-                record.state.pid, mount.source, mount.destination, read_only=mount.read_only
-            )
-        except Internal as error:
-            log.warning(
-                "container.api_socket_stale",
-                container_id=record.id,
-                reason=f"{error.message}: restart the container",
-            )
+        if sockets.get(mount.source) in own_sockets:
+            await _remount(env, record, mount)
+
+
+async def remount_limited_socket(env: ContainersEnv, record: ContainerRecord) -> None:
+    """Do the same for a task's limited socket, once this daemon has created it."""
+    for mount in filter(is_limited_socket, record.mounts):
+        await _remount(env, record, mount)
+
+
+async def _remount(env: ContainersEnv, record: ContainerRecord, mount: MountRecord) -> None:
+    try:
+        await env.files.remount_socket(
+            record.state.pid, mount.source, mount.destination, read_only=mount.read_only
+        )
+    except Internal as error:
+        log.warning(
+            "container.api_socket_stale",
+            container_id=record.id,
+            reason=f"{error.message}: restart the container",
+        )

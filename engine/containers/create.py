@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
+from itertools import filterfalse
 
 import structlog
 from msgspec import convert, to_builtins
@@ -39,6 +40,7 @@ from engine.core.runtime.bind_defaults import (
     with_data_root_propagation,
     with_shallow_read_only,
 )
+from engine.core.runtime.docker_socket import is_limited_socket
 from engine.core.runtime.mount_points import (
     HiddenFile,
     MountRecord,
@@ -219,7 +221,8 @@ def _plan_mounts(
         return with_shallow_read_only(mount) if shallow_read_only else mount
 
     volumes_from = {
-        ref: _resolve_container(env, ref).mounts for ref in volumes_from_names(host_config)
+        ref: [*filterfalse(is_limited_socket, _resolve_container(env, ref).mounts)]
+        for ref in volumes_from_names(host_config)
     }
     mounts = _name_anonymous_volumes(plan_mounts(host_config, config.Volumes, volumes_from, adjust))
     return [_resolve_image_mount(env, mount) for mount in mounts]

@@ -51,6 +51,7 @@ class FakeExecutor:
     remove_errors: list[SkepError] = field(default_factory=list)
     pulling: asyncio.Event | None = None
     probed: bool = False
+    remounted: list[str] = field(default_factory=list)
     removed: list[str] = field(default_factory=list)
     volume_labels: dict[str, dict[str, str]] = field(default_factory=dict)
 
@@ -91,6 +92,11 @@ class FakeExecutor:
         if self.start_error is not None:
             raise self.start_error
         self._get(container_id).started += 1
+
+    async def remount_socket(self, container_id: str) -> None:
+        """Record the container in `remounted`, if it runs."""
+        if self.inspect(container_id).pid:
+            self.remounted.append(container_id)
 
     def inspect(self, container_id: str) -> RunningContainer:
         """Return a fixed pid while the container runs."""

@@ -13,6 +13,7 @@ from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.task_files import FakeTaskFiles
 from tests.fakes.task_logs import FakeTaskLogs
 from tests.fakes.task_records import FakeTaskRecords
+from tests.fakes.task_sockets import FakeTaskSockets
 
 
 def idle_worker(clock: Clock) -> TaskWorker:
@@ -22,6 +23,7 @@ def idle_worker(clock: Clock) -> TaskWorker:
             executor=FakeExecutor(),
             files=FakeTaskFiles(),
             credential_files=FakeCredentialFiles(),
+            sockets=FakeTaskSockets(),
             records=FakeTaskRecords(),
             logs=FakeTaskLogs(),
             clock=clock,

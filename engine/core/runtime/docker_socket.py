@@ -9,12 +9,20 @@ from msgspec.structs import replace
 
 from engine.core.runtime.mount_points import MountRecord
 
+LIMITED_SOCKET_SUFFIX = ".sock"
+"""Ends the source of a task's limited socket, and of no other hidden mount."""
+
 _DOCKER_SOCKETS = frozenset({"/var/run/docker.sock", "/run/docker.sock"})
 
 
 def is_docker_socket(mount: MountRecord) -> bool:
     """Return whether a mount's source is the usual path of Docker's API socket."""
     return mount.kind == "bind" and mount.source in _DOCKER_SOCKETS
+
+
+def is_limited_socket(mount: MountRecord) -> bool:
+    """Return whether a mount is a task's limited socket."""
+    return mount.hidden and mount.source.endswith(LIMITED_SOCKET_SUFFIX)
 
 
 def may_be_socket(mount: MountRecord, api_sockets: Sequence[str]) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from api import socket_labels
 from api.cluster_errors import IngressAttachment, PublishedPortTaken, ReferencesMissing
 from api.errors import Forbidden
 from api.node_networks import find_predefined_network
@@ -57,10 +58,15 @@ def resolve_networks(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
 def check_references(tx: Transaction, spec: ServiceSpec) -> None:
     """Reject references to missing networks, secrets or configs; both id and name must match.
 
-    Errors:  ReferencesMissing; InvalidSpec, for a label that names a secret, or a secret variable.
+    Errors:  ReferencesMissing; InvalidSpec, for a label that names a secret, a role or a scope,
+             or for a secret variable.
     """
     stored = tx.services.find(name=spec.Name)
     check_named_secrets(tx, spec.Labels, {} if stored is None else stored.spec.Labels)
+    if socket_labels.ROLE in spec.Labels:
+        from manager.access.core.sockets import check_socket_grant  # noqa: PLC0415 - rarely used
+
+        check_socket_grant(tx, spec, stored)
     targets = [attachment.Target for attachment in (*spec.TaskTemplate.Networks, *spec.Networks)]
     if missing := [id_ for id_ in targets if find_network(tx, id_) is None]:
         raise ReferencesMissing("network", missing)

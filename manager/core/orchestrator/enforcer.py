@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from api.host_labels import is_allowed_by, list_privileges
 from api.task_labels import required_task_version
 from api.types.tasks import Placement, TaskState
 from api.wire_version import supported_version
@@ -17,6 +18,7 @@ from manager.core.scheduler.resources import AvailableResources, get_reservation
 
 CONSTRAINTS_NOT_MET = "assigned node no longer meets constraints"
 AGENT_TOO_OLD = "assigned node runs an older version of Skep, which cannot read this task"
+PRIVILEGES_WITHDRAWN = "assigned node no longer allows the privileges of this task"
 _NO_PLACEMENT = Placement()
 
 
@@ -25,9 +27,10 @@ def enforce_constraints(
 ) -> list[RejectTask]:
     """Reject each task whose constraints or resource reservations the node no longer meets.
 
-    Also rejects tasks that a downgraded agent cannot decode. The service's current constraints
-    apply. If resources are insufficient, the oldest tasks keep their reservations. A paused node
-    keeps its tasks; down and drained nodes are handled by restart.py and global_.py.
+    Also rejects tasks that a downgraded agent cannot decode, or whose privileges the node no longer
+    allows. The service's current constraints apply. If resources are insufficient, the oldest tasks
+    keep their reservations. A paused node keeps its tasks; down and drained nodes are handled by
+    restart.py and global_.py.
     """
     if not is_schedulable(node):
         return []
@@ -40,6 +43,9 @@ def enforce_constraints(
             node.description
         ):
             rejected.append(RejectTask(task.id, AGENT_TOO_OLD))
+            continue
+        if not is_allowed_by(node.description, list_privileges(task.service_labels)):
+            rejected.append(RejectTask(task.id, PRIVILEGES_WITHDRAWN))
             continue
         service = get_service(task.service_id)
         spec = task.spec if service is None else service.spec.TaskTemplate

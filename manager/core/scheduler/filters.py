@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import ClassVar
 
-from api import publish_address
+from api import host_labels, publish_address
 from api.types.nodes import NodeAvailability, NodeState, Platform
 from api.wire_version import supported_version
 from manager.core.scheduler.constraint import is_met
@@ -39,7 +39,7 @@ class Filter:
 
     def explain(self, node_count: int) -> str:
         """Return the message that explains why this number of nodes was excluded."""
-        return self.reason.format(nodes=f"{node_count} node{'' if node_count == 1 else 's'}")
+        return self.reason.format(nodes=_format_nodes(node_count))
 
 
 class ReadyFilter(Filter):
@@ -96,6 +96,26 @@ class PluginFilter(Filter):
         super().__init__(
             lambda info: all(_has_plugin(info, kind, name) for kind, name in plugins),
             is_enabled=bool(plugins),
+        )
+
+
+class PrivilegeFilter(Filter):
+    """The node allows the privileges that the task's labels need."""
+
+    is_static = True
+    reason = "service privileges ({privileges}) not allowed on {nodes}"
+
+    def __init__(self, requirements: Requirements) -> None:
+        privileges = self._privileges = requirements.privileges
+        super().__init__(
+            lambda info: host_labels.is_allowed_by(info.node.description, privileges),
+            is_enabled=bool(privileges),
+        )
+
+    def explain(self, node_count: int) -> str:
+        """Return the message, which names the privileges."""
+        return self.reason.format(
+            nodes=_format_nodes(node_count), privileges=", ".join(self._privileges)
         )
 
 
@@ -158,6 +178,10 @@ class VolumesFilter(Filter):
 
     def __init__(self, requirements: Requirements) -> None:
         super().__init__(lambda _: False, is_enabled=requirements.needs_cluster_volume)
+
+
+def _format_nodes(count: int) -> str:
+    return f"{count} node{'' if count == 1 else 's'}"
 
 
 def _is_ready(info: NodeInfo) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct, UnsetType
 
+from api.host_labels import list_privileges
 from api.publish_address import list_host_mode_subnets
 from api.task_labels import required_task_version
 from api.types.cluster_networks import PortConfig, PublishMode
@@ -35,6 +36,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
 
     plugins:       the required plugins, as (type, name) pairs.
     preferences:   the `--placement-pref` spread labels, most important first.
+    privileges:    the privileges that the node must allow.
     wire_version:  the minimum agent protocol version that can run the task.
     binds_address: a host-mode port is limited to some addresses, which older nodes would ignore.
     """
@@ -49,6 +51,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
     plugins: tuple[tuple[str, str], ...]
     needs_cluster_volume: bool
     preferences: tuple[str, ...]
+    privileges: tuple[str, ...] = ()
     wire_version: int = 1
     binds_address: bool = False
 
@@ -60,6 +63,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
             self.platforms,
             self.plugins,
             self.needs_cluster_volume,
+            self.privileges,
             self.wire_version,
             self.binds_address,
         )
@@ -82,6 +86,7 @@ def build_requirements(task: Task) -> Requirements:
         plugins=tuple(_iter_required_plugins(task, mounts)),
         needs_cluster_volume=any(mount.Type == "cluster" for mount in mounts),
         preferences=list_spread_labels(placement),
+        privileges=list_privileges(task.service_labels),
         wire_version=required_task_version(spec, task.service_labels),
         binds_address=any(subnets is not None for subnets in host_mode_subnets),
     )

@@ -12,6 +12,7 @@ from api.types.gateway import GatewayReport
 from api.types.overview import Finding, Overview
 from api.types.overview import FindingLevel as Level
 from manager.access.core.findings import check_access
+from manager.access.core.sockets import check_socket
 from manager.core.store.query import View
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.identity.core.status import check_signing_keys
@@ -77,6 +78,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
         if not service.is_removed:
             yield from check_tasks(view, service, now_ns)
             yield from check_credentials(view, service)
+            yield from check_socket(view, service)
             yield from check_update(view, service, now_ns)
     yield from check_expiries(view, now_ns)
     yield from check_synced_secrets(view)

@@ -37,6 +37,7 @@ from process.clock import SystemClock
 from tests.fakes.credential_files import FakeCredentialFiles
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.overlay_plane import idle_overlays
+from tests.fakes.task_sockets import FakeTaskSockets
 from tests.integration.node.image_store import stream_chunks
 from tests.integration.node.images import ImageFile, busybox_archive, make_layer
 from tests.integration.node.node import TIMEOUT_SCALE, Node
@@ -66,6 +67,7 @@ class WorkerHarness:
                 executor=EngineExecutor(engine, OverlayState()),
                 files=self.files,
                 credential_files=FakeCredentialFiles(),
+                sockets=FakeTaskSockets(),
                 records=TaskDatabase(root / "data" / "tasks.db"),
                 logs=EngineLogs(engine),
                 clock=SystemClock(),

@@ -36,6 +36,7 @@ from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.task_files import FakeTaskFiles
 from tests.fakes.task_logs import FakeTaskLogs
 from tests.fakes.task_records import FakeTaskRecords
+from tests.fakes.task_sockets import FakeTaskSockets
 from tests.unit.agent.waiting import until
 
 SPEC = TaskSpec(ContainerSpec=ContainerSpec(Image="busybox"))
@@ -50,6 +51,7 @@ class WorkerHarness:
         self.executor = FakeExecutor()
         self.files = FakeTaskFiles()
         self.credential_files = FakeCredentialFiles()
+        self.sockets = FakeTaskSockets()
         self.records = records or FakeTaskRecords()
         self.clock = FakeClock()
         self.logs = FakeTaskLogs()
@@ -60,6 +62,7 @@ class WorkerHarness:
                 executor=self.executor,
                 files=self.files,
                 credential_files=self.credential_files,
+                sockets=self.sockets,
                 records=self.records,
                 logs=self.logs,
                 clock=self.clock,

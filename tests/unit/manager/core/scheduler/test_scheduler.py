@@ -13,6 +13,7 @@ from api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
 from api.types.nodes import Platform, PluginDescription
 from api.types.objects import Driver
 from api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
+from api.wire_version import version_plugins
 from manager.core.objects.node import Node
 from manager.core.scheduler.node_info import FAILURE_WINDOW_NS, MAX_FAILURES
 from manager.core.scheduler.place import CONFIRMED_MESSAGE, Assignment, Unschedulable
@@ -41,6 +42,20 @@ def test_tasks_of_a_service_are_spread_evenly() -> None:
     decisions = decide(new_scheduler([node("a"), node("b"), node("c")], tasks("web", 7)))
 
     assert [2, 2, 3] == sorted(counts(decisions).values())
+
+
+def test_task_goes_only_to_a_node_that_allows_all_its_privileges() -> None:
+    labels = {"skep.host.gpus": "all", "skep.host.privileged": "true"}
+    waiting = [replace(task, service_labels=labels) for task in tasks("web", 2)]
+    both = [PluginDescription("Privilege", name) for name in ("devices", "privileged")]
+    partly = node("a", plugins=[*version_plugins(), both[0]])
+    fully = node("b", plugins=[*version_plugins(), *both])
+
+    assert counts(decide(new_scheduler([partly, fully], waiting))) == {"b": 2}
+    assert reasons(decide(new_scheduler([partly, node("old")], waiting)))["web.1"] == (
+        "no suitable node (this task is too new for the Skep version of 1 node; "
+        "service privileges (privileged, devices) not allowed on 1 node)"
+    )
 
 
 def test_less_loaded_node_wins_a_tie() -> None:

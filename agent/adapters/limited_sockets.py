@@ -1,0 +1,83 @@
+"""Serve the limited sockets of tasks, in a directory that only root can enter.
+
+A socket's mode lets any user connect, so it works for every user of the container that mounts it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Final
+
+from starlette.types import ASGIApp
+
+from api.access.principal import Principal
+from api.errors import Internal
+from api.http.app import build_default_headers
+from api.http.limited_server import LimitedServer
+from engine.core.runtime.docker_socket import LIMITED_SOCKET_SUFFIX
+from process.tasks import finish_in_thread
+from process.version import installed_version
+
+_SOCKET_MODE: Final = 0o666
+
+
+class LimitedSockets:
+    """Implements `TaskSockets` in `<exec root>/sockets`."""
+
+    def __init__(self, directory: Path, app: ASGIApp) -> None:
+        self._directory = directory
+        self._app = app
+        self._servers: dict[str, LimitedServer] = {}
+
+    async def open(self, task_id: str, principal: Principal) -> str:
+        """Serve a task's socket."""
+        path = self._locate(task_id)
+        if task_id not in self._servers:
+            with ExitStack() as on_failure:
+                try:
+                    sock = on_failure.enter_context(socket.socket(socket.AF_UNIX))
+                    await finish_in_thread(lambda: _bind(sock, path))
+                    headers = build_default_headers(installed_version())
+                    server = LimitedServer(self._app, sock, headers, principal)
+                    await server.start()
+                except OSError as error:
+                    raise Internal(f"cannot create the task's socket: {error.strerror}") from error
+                on_failure.pop_all()
+            self._servers[task_id] = server
+        return str(path)
+
+    async def close(self, task_id: str) -> None:
+        """Close a task's socket."""
+        if (server := self._servers.pop(task_id, None)) is not None:
+            await asyncio.shield(server.abort())
+        await asyncio.to_thread(_delete, self._locate(task_id))
+
+    async def close_all(self) -> None:
+        """Close all sockets."""
+        paths = await asyncio.to_thread(lambda: list(self._directory.glob("*")))
+        for task_id in {*self._servers, *(path.stem for path in paths)}:
+            await self.close(task_id)
+
+    def _locate(self, task_id: str) -> Path:
+        return self._directory / f"{task_id}{LIMITED_SOCKET_SUFFIX}"
+
+
+def _bind(sock: socket.socket, path: Path) -> None:
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    path.unlink(missing_ok=True)
+    directory_fd = os.open(path.parent, os.O_PATH | os.O_CLOEXEC)
+    try:
+        # A socket's address has at most 107 bytes, and the exec root may be longer.
+        sock.bind(f"/proc/self/fd/{directory_fd}/{path.name}")
+    finally:
+        os.close(directory_fd)
+    path.chmod(_SOCKET_MODE)
+
+
+def _delete(path: Path) -> None:
+    with suppress(OSError):  # no server listens on a file that is left
+        path.unlink()

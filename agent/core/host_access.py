@@ -1,0 +1,94 @@
+"""Apply the labels `skep.host.…` to a task's container, if the node allows them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+
+from msgspec.structs import replace
+
+from api import host_labels
+from api.errors import Forbidden
+from api.host_labels import HostAccess
+from api.label_values import label_error
+from api.types.assignments import AssignedTask
+from api.types.containers import DeviceMapping, DeviceRequest, HostConfig
+from api.types.resources import GenericResource
+
+
+class PrivilegeNotAllowed(Forbidden):
+    """A task has a label whose privilege this node does not allow."""
+
+    def __init__(self, label: str, privilege: str) -> None:
+        super().__init__(
+            f"this node does not allow the label {label}: add {privilege} to "
+            "allow-service-privileges in its daemon.json"
+        )
+
+
+def with_host_access(
+    config: HostConfig, task: AssignedTask, allowed: Collection[str]
+) -> HostConfig:
+    """Return a container's settings with the privileges that its task's labels ask for.
+
+    allowed: the privileges that the node allows.
+    Errors:  PrivilegeNotAllowed, InvalidSpec.
+    """
+    access = host_labels.parse_host_access(task.ServiceLabels)
+    if access is None:
+        return config
+    for label, privilege in access.privileges.items():
+        if privilege not in allowed:
+            raise PrivilegeNotAllowed(label, privilege)
+    devices = list(_list_devices(access, task.GenericResources))
+    paths = [device for device in devices if device.startswith("/")]
+    cdi_names = [device for device in devices if not device.startswith("/")]
+    modes = dict.fromkeys(access.namespaces, "host")
+    return replace(
+        config,
+        Privileged=access.is_privileged,
+        Devices=[_to_mapping(path) for path in paths] or None,
+        DeviceCgroupRules=list(access.device_rules) or None,
+        DeviceRequests=list(_list_requests(cdi_names, access.gpus)) or None,
+        PidMode=modes.get("pid", ""),
+        IpcMode=modes.get("ipc", ""),
+        UTSMode=modes.get("uts", ""),
+        UsernsMode=modes.get("userns", ""),
+        CgroupnsMode=modes.get("cgroup", ""),
+        SecurityOpt=[*(config.SecurityOpt or ()), *access.security_options] or None,
+    )
+
+
+def _list_devices(access: HostAccess, resources: Sequence[GenericResource]) -> Iterator[str]:
+    """Yield the label's devices, with those that the task has reserved in place of `reserved`."""
+    yield from (device for device in access.devices if device != host_labels.RESERVED)
+    if host_labels.RESERVED not in access.devices:
+        return
+    names = (item.NamedResourceSpec.Value for item in resources if item.NamedResourceSpec)
+    reserved = [name for name in names if host_labels.DEVICE.fullmatch(name)]
+    if not reserved:
+        raise label_error(
+            host_labels.DEVICES,
+            "none of the reserved resources names a device: write this node's "
+            "node-generic-resources as KIND=VENDOR/CLASS=NAME or KIND=/dev/NAME",
+        )
+    yield from reserved
+
+
+def _to_mapping(text: str) -> DeviceMapping:
+    """Convert `SOURCE[:TARGET][:PERMISSIONS]`."""
+    parts = text.split(":")
+    permissions = "rwm" if parts[-1].startswith("/") else parts.pop()
+    return DeviceMapping(
+        PathOnHost=parts[0], PathInContainer=parts[-1], CgroupPermissions=permissions
+    )
+
+
+def _list_requests(cdi_names: list[str], gpus: str) -> Iterator[DeviceRequest]:
+    """Yield the requests that `docker run` sends for `--device` with CDI names and for `--gpus`."""
+    if cdi_names:
+        yield DeviceRequest(Driver="cdi", DeviceIDs=cdi_names)
+    if gpus.startswith("device="):
+        ids = gpus.removeprefix("device=").split(",")
+        yield DeviceRequest(DeviceIDs=ids, Capabilities=[["gpu"]])
+    elif gpus:
+        yield DeviceRequest(Count=-1 if gpus == "all" else int(gpus), Capabilities=[["gpu"]])

@@ -1,0 +1,29 @@
+"""The grant of a task's limited socket, as its principal and as labels of its container."""
+
+from __future__ import annotations
+
+from api import socket_labels
+from api.access.principal import STACK_SCOPE_PREFIX, Principal, PrincipalKind
+from api.label_values import label_error
+from api.socket_labels import LimitedSocket
+from api.types.assignments import AssignedTask
+
+
+def build_principal(task: AssignedTask, socket: LimitedSocket) -> Principal:
+    """Return the sender of all requests on a task's socket. Errors: InvalidSpec."""
+    if not (socket.scope or task.Owner):
+        raise label_error(socket_labels.SCOPE, socket_labels.NO_OWN_SCOPE)
+    return Principal(
+        PrincipalKind.SERVICE,
+        task.ServiceName,
+        role=socket.role,
+        scope=socket.scope or STACK_SCOPE_PREFIX + task.Owner,
+    )
+
+
+def build_socket_labels(task: AssignedTask) -> dict[str, str]:
+    """Return the labels that tell what a user needs to enter the container. Errors: InvalidSpec."""
+    socket = socket_labels.parse_socket(task.ServiceLabels)
+    if socket is None:
+        return {}
+    return {socket_labels.CONTAINER_ROLE: socket.role, socket_labels.CONTAINER_SCOPE: socket.scope}

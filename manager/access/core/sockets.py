@@ -1,0 +1,71 @@
+"""Find limited sockets whose role or scope does not exist, and which therefore have no rights."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from api import socket_labels
+from api.access.roles import ALL, BUILT_IN_ROLES
+from api.cluster_errors import InvalidSpec
+from api.label_values import label_error
+from api.types.access import AccessPolicy
+from api.types.overview import Finding, FindingLevel
+from api.types.services import ServiceSpec
+from api.types.stacks import NAMESPACE_LABEL
+from manager.access.core.state import get_access_policy
+from manager.core.objects.owners import get_owner
+from manager.core.objects.service import Service
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.overview.core.finding import FindingSubject
+
+
+def check_socket_grant(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> None:
+    """Reject new labels for a socket that would have no rights. Errors: InvalidSpec."""
+    if stored is not None and _select(stored.spec.Labels) == _select(spec.Labels):
+        return
+    policy = get_access_policy(tx)
+    stack = (stored.owner if stored else "") or spec.Labels.get(NAMESPACE_LABEL, "")
+    # Under a policy, a new service without the label may still get its creator's stack.
+    is_stack_known = bool(stack) or stored is not None or policy is None
+    _check(spec.Labels, policy, stack if is_stack_known else None)
+
+
+def check_socket(view: View, service: Service) -> Iterator[Finding]:
+    """Report a service whose socket has no rights."""
+    try:
+        _check(service.spec.Labels, get_access_policy(view), get_owner(service))
+    except InvalidSpec as error:
+        yield FindingSubject("service", service.spec.Name).report(
+            FindingLevel.ERROR,
+            "socket-without-rights",
+            f"its socket has no rights: {error.reason}",
+            "skep access show",
+        )
+
+
+def _check(labels: Mapping[str, str], policy: AccessPolicy | None, stack: str | None) -> None:
+    socket = socket_labels.parse_socket(labels)
+    if socket is None:
+        return
+    roles = [*BUILT_IN_ROLES, *(policy.Roles if policy else ())]
+    if all(role.Name != socket.role for role in roles):
+        names = ", ".join(role.Name for role in BUILT_IN_ROLES)
+        raise label_error(
+            socket_labels.ROLE, f"there is no role {socket.role}: the built-in ones are {names}"
+        )
+    scopes = policy.Scopes if policy else []
+    if socket.scope:
+        if socket.scope != ALL and all(scope.Name != socket.scope for scope in scopes):
+            raise label_error(socket_labels.SCOPE, f"no access policy has the scope {socket.scope}")
+    elif stack == "":
+        raise label_error(socket_labels.SCOPE, socket_labels.NO_OWN_SCOPE)
+    elif stack and policy and all(stack not in scope.stacks for scope in scopes):
+        raise label_error(
+            socket_labels.SCOPE,
+            f"the stack {stack} is in no scope: add it to one, name a scope, or write *",
+        )
+
+
+def _select(labels: Mapping[str, str]) -> dict[str, str]:
+    return {key: value for key, value in labels.items() if key.startswith(socket_labels.PREFIX)}
