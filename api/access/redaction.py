@@ -3,10 +3,21 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
-from typing import Final
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final, TypeVar
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from api.types.configs import Config
+from api.types.container_spec import ContainerSpec
+from api.types.stacks import FieldChange
+
+T = TypeVar("T")
 
 HIDDEN: Final = "(hidden)"
+MAPS_WITH_CREDENTIALS: Final = ("Labels", "Options")
+"""The names of the fields, in any API type, whose values may be credentials."""
 
 # The path of a webhook's address is often its only credential.
 _WEBHOOK_LABELS: Final = frozenset({"skep.rollout.notify", "skep.rollout.webhook"})
@@ -18,6 +29,43 @@ _CREDENTIAL_KEY: Final = re.compile(
 _CREDENTIAL_VALUE: Final = re.compile(
     r"://[^/@\s]{1,1024}@|\b(?:pass|password|secret|token)=", re.IGNORECASE
 )
+
+
+def hide_values(value: T) -> T:
+    """Return an API object without variables' values, credentials and a config's data."""
+    hidden: Any = value
+    match value:
+        case list():
+            hidden = [hide_values(item) for item in value]
+        case FieldChange():
+            hidden = _hide_change(value)
+        case Config():
+            labels = hide_credentials(value.Spec.Labels)
+            hidden = replace(value, Spec=replace(value.Spec, Data=b"", Labels=labels))
+        case Struct():
+            hidden = replace(value, **dict(_iter_hidden_fields(value)))
+    result: T = hidden
+    return result
+
+
+def _iter_hidden_fields(struct: Struct) -> Iterator[tuple[str, object]]:
+    for name in struct.__struct_fields__:
+        value = getattr(struct, name)
+        if name == "Env" and isinstance(struct, ContainerSpec):
+            yield name, hide_variables(value)
+        elif name in MAPS_WITH_CREDENTIALS and isinstance(value, dict):
+            yield name, hide_credentials(value)
+        elif value and isinstance(value, Struct | list):
+            yield name, hide_values(value)
+
+
+def _hide_change(change: FieldChange) -> FieldChange:
+    segments = change.Path.split(".")
+    start = next((n for n, name in enumerate(segments, 1) if name in MAPS_WITH_CREDENTIALS), 0)
+    key, values = ".".join(segments[start:]), (change.Old or "", change.New or "")
+    if "Env" in segments or (start and any(is_credential(key, value) for value in values)):
+        return FieldChange(change.Path, change.Old and HIDDEN, change.New and HIDDEN)
+    return change
 
 
 def hide_variables(variables: Iterable[str]) -> list[str]:

@@ -44,7 +44,7 @@ SKEP_OPERATIONS: Final = (
     Operation("ClusterOverview", "GET /cluster/overview", "inspect", "cluster", LEADER_IF_REACHABLE, reach=FILTERED),
     Operation("ClusterStatus", "GET /cluster/status", "inspect", "cluster", MANAGER_LOCAL, reach=SHARED),
     Operation("ClusterEvents", "GET /cluster/events", "watch", "cluster", MANAGER_LOCAL, STREAM),
-    Operation("ClusterEventStream", "GET /cluster/event-stream", "watch", "cluster", MANAGER, STREAM),
+    Operation("ClusterEventStream", "GET /cluster/event-stream", "watch", "cluster", MANAGER, STREAM, reach=FILTERED),
     Operation("ContainerEventBatches", "GET /skep/events", "watch", "system", EVERY_NODE, STREAM),
     Operation("ClusterBackup", "GET /cluster/backup", "reveal", "cluster", MANAGER_LOCAL, STREAM),
     Operation("ClusterRestore", "POST /cluster/restore", "create", "cluster", DAEMON),

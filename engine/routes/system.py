@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from fastapi import APIRouter, Request, Response
+from msgspec.structs import replace
 
+from api.access.redactor import Redactor
 from api.http.bodies import BufferedResponse, JsonResponse, StreamResponse
 from api.http.openapi import describe
+from api.http.principals import get_rights
 from api.http.query import Query
 from api.types.cluster_events import ContainerEventBatch
 from api.versions import get_api_version
@@ -54,6 +57,8 @@ async def get_version(env: System) -> JsonResponse:
 async def get_info(request: Request, env: System) -> JsonResponse:
     """Describe the engine and its host."""
     response = await info(env)
+    swarm = Redactor(get_rights(request.scope)).hide(response.Swarm, "cluster", "")
+    response = replace(response, Swarm=swarm)
     if is_from_buildx(request):
         response = adapt_for_buildx(response)
     return JsonResponse(adapt_to_api_version(response, get_api_version(request)))

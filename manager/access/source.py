@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
@@ -69,10 +70,18 @@ class ManagerAccess:
         return ManagerAccess(source, enforcer, control or AccessControl(enforcer))
 
 
-async def end_revoked_streams(store: ReplicatedStore, enforcer: PolicyEnforcer) -> None:
-    """Check the open streams after each change of the policy or a credential, until cancelled."""
+async def follow_access_changes(
+    store: ReplicatedStore, enforcer: PolicyEnforcer, store_commit_index: Callable[[], None]
+) -> None:
+    """After each change of the policy or a credential, end revoked streams. Runs until cancelled.
+
+    Raft stores its commit index only with the next entry. Without `store_commit_index`, a manager
+    that restarts without a leader could therefore forget the last change.
+    """
     while True:
         with store.watch(*ACCESS_CHANGES) as changes, suppress(LaggedBehind):
             enforcer.end_revoked_streams()
             async for _ in changes:
                 enforcer.end_revoked_streams()
+                store_commit_index()
+        store_commit_index()

@@ -7,10 +7,12 @@ from collections.abc import Callable, Iterable
 from typing import TypeVar
 
 from api.access.operation import Operation
+from api.access.redactor import Redactor
 from api.access.rights import Rights
+from api.errors import SkepError
 from manager.access.admission.changes import admit_changes
+from manager.access.core.redaction import hide_service_names
 from manager.access.core.view import ScopedView
-from manager.access.redactor import Redactor
 from manager.cluster.env import ClusterEnv
 from manager.core.store.entry import Change
 from manager.core.store.query import View
@@ -77,7 +79,11 @@ class ScopedStore:
 
     def _with_admission(self, change: Change[R]) -> Callable[[Transaction], R]:
         def run(tx: Transaction) -> R:
-            result = change(tx)
+            try:
+                result = change(tx)
+            except SkepError as error:
+                error.message = hide_service_names(error.message, tx, self._rights)
+                raise
             admit_changes(tx, self._rights)
             return result
 

@@ -20,14 +20,12 @@ _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 _LABELS = ("service",)
 
 
-async def render_metrics(env: ManagerEnv, monitor: RolloutMonitor | None) -> bytes:
+async def render_metrics(env: ManagerEnv, view: View, monitor: RolloutMonitor | None) -> bytes:
     """Return all metrics as text. Counts tasks in a thread, since there may be many."""
-    service_gauges = await asyncio.to_thread(build_service_gauges, env.store.view())
-    expiry_gauge = await asyncio.to_thread(build_certificate_gauge, env.store.view())
-    secret_gauges = await asyncio.to_thread(
-        build_secret_gauges, env.store.view(), env.clock.now_ns()
-    )
-    rollout_gauges = build_rollout_gauges(env.store.view(), monitor)
+    service_gauges = await asyncio.to_thread(build_service_gauges, view)
+    expiry_gauge = await asyncio.to_thread(build_certificate_gauge, view)
+    secret_gauges = await asyncio.to_thread(build_secret_gauges, view, env.clock.now_ns())
+    rollout_gauges = build_rollout_gauges(view, monitor)
     return env.metrics.render([*service_gauges, expiry_gauge, *secret_gauges, *rollout_gauges])
 
 

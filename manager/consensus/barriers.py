@@ -62,6 +62,13 @@ class ReadBarriers:
         except TimeoutError as error:
             raise NoLeader from error
 
+    async def wait_applied(self, index: int) -> None:
+        """Return when an entry that is known to be committed is applied here."""
+        waiter: _Waiter = asyncio.get_running_loop().create_future()
+        heapq.heappush(self._confirmed, (index, next(self._sequence), [waiter]))
+        self._release_readers()
+        await waiter
+
     def on_read_states(self, states: Iterable[ReadState], now_s: float) -> None:
         """Handle read indexes that consensus has confirmed."""
         for state in states:

@@ -171,6 +171,14 @@ class Consensus:
         """Return once the stored state is restored and this member participates."""
         await self._started.wait()
 
+    async def wait_replayed(self) -> None:
+        """Return once the entries that are known to be committed are applied. Needs no leader."""
+        await self._barriers.wait_applied(self.status().commit_index)
+
+    def store_commit_index(self) -> None:
+        """Make sure that a restart without a leader applies all that has been applied so far."""
+        self._writer.store_commit_index()
+
     # Implementation of `Proposer`
 
     async def propose(self, data: bytes) -> int:

@@ -48,6 +48,7 @@ class LogWriter:
         self._queue: list[Message] = []
         self._has_work = asyncio.Event()
         self._is_writing = False
+        self._is_commit_due = False
 
     def put(self, message: Message) -> None:
         """Queue a message. Respond immediately if it needs no write and none is pending.
@@ -66,6 +67,11 @@ class LogWriter:
         else:
             self._respond(message)
 
+    def store_commit_index(self) -> None:
+        """Write the commit index soon, even if nothing else needs a write."""
+        self._is_commit_due = True
+        self._has_work.set()
+
     async def run(self) -> None:
         """Write until cancelled. Errors: LogFailed."""
         while True:
@@ -80,7 +86,8 @@ class LogWriter:
             self._on_responded()
 
     async def _write(self, messages: Sequence[Message]) -> None:
-        if not any(self._needs_write(message) for message in messages):
+        is_commit_due, self._is_commit_due = self._is_commit_due, False
+        if not is_commit_due and not any(self._needs_write(message) for message in messages):
             return
         snapshot, entries = merge_writes(messages)
         stored = self._take_staged_snapshot(snapshot.meta) if snapshot else None

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 import grpc.aio
 from starlette.types import ASGIApp
 
-from api.errors import Conflict, SkepError
+from api.errors import Conflict, SkepError, Unavailable
 from api.http.enforcer import PolicyEnforcer
-from manager.access.source import end_revoked_streams
+from manager.access.source import follow_access_changes
 from manager.adapters.lazy_image_verifier import LazyImageVerifier
 from manager.adapters.manager_client import ManagerClient
 from manager.adapters.membership_client import MembershipClient
@@ -104,7 +104,7 @@ class ManagerComponents:
                 tasks += [
                     group.create_task(self.store.run(self.proposer)),
                     group.create_task(self.tls.run()),
-                    group.create_task(end_revoked_streams(self.store, self.enforcer)),
+                    group.create_task(self._follow_access_changes()),
                     group.create_task(self.autolock.run()),
                     group.create_task(self._keep_unlock_file()),
                     group.create_task(watch_raft_config(self.store, self.consensus)),
@@ -127,6 +127,9 @@ class ManagerComponents:
             await self.image_verifier.close()
             await self.storage.close()
 
+    async def _follow_access_changes(self) -> None:
+        await follow_access_changes(self.store, self.enforcer, self.consensus.store_commit_index)
+
     async def _keep_unlock_file(self) -> None:
         if self.auto_unlock is None:
             await finish_in_thread(self.state.remove_unlock_file)
@@ -140,7 +143,7 @@ class ManagerComponents:
         raise RemovedFromCluster
 
     async def _join_or_init_cluster(self) -> None:
-        """Join or initialise the cluster. A new member then waits to receive the cluster object."""
+        """Join or initialise the cluster, and wait until the state is fit to be served."""
         raft_log, options = self.bootstrap.log, self.options
         if raft_log.is_joining:
             await join_cluster(
@@ -158,6 +161,13 @@ class ManagerComponents:
         is_new = raft_log.is_joining or not options.peers
         if options.init or (options.join and is_new):
             await self._wait_for_cluster_object()
+        # An earlier state may lack the access policy, and would make every user an administrator.
+        await (self._catch_up() if raft_log.is_joining else self.consensus.wait_replayed())
+
+    async def _catch_up(self) -> None:
+        while True:
+            with suppress(Unavailable):  # each attempt waits a few seconds for a leader
+                return await self.consensus.read_barrier()
 
     async def _wait_for_cluster_object(self) -> None:
         with self.store.watch(WatchFilter(CLUSTERS)) as changes:

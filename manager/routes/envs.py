@@ -28,7 +28,13 @@ def _create_dependency(name: str) -> Callable[[Request], Awaitable[Any]]:
 async def _get_cluster_env(request: Request) -> ClusterEnv:
     env: ClusterEnv = request.app.state.cluster_env
     checked = get_access_request(request.scope)
-    if checked is None or checked.rights is None or not _concerns_stacks(checked.operation):
+    return restrict(env, request) if checked and _concerns_stacks(checked.operation) else env
+
+
+def restrict(env: ClusterEnv, request: Request) -> ClusterEnv:
+    """Return the environment that limits a request to its user's rights."""
+    checked = get_access_request(request.scope)
+    if checked is None or checked.rights is None:
         return env
     from manager.access.store import restrict_env  # noqa: PLC0415 - off in most clusters
 

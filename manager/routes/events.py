@@ -6,7 +6,7 @@ from fastapi import APIRouter, Request
 
 from api.http.bodies import StreamResponse
 from api.http.openapi import describe
-from api.http.principals import get_principal
+from api.http.principals import get_principal, get_rights
 from api.http.query import Query
 from api.types.cluster_events import ClusterEvent
 from manager.events.core.filters import EventFilter
@@ -33,7 +33,7 @@ async def get_event_stream(request: Request, env: Events, arguments: Query) -> S
     """Stream the events of objects, tasks and all nodes' containers, with cursors and gaps."""
     query = StreamQuery(
         start=find_start(env, arguments.text("cursor"), arguments.timestamp_ns("since")),
-        event_filter=EventFilter(arguments.filters()),
+        event_filter=EventFilter(arguments.filters(), get_rights(request.scope)),
         follow=arguments.boolean("follow", default=True),
         principal=get_principal(request.scope),
     )

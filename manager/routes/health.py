@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Request
 from starlette.responses import Response
 
+from api.access.principal import PrincipalKind
+from api.errors import PermissionDenied
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
+from api.http.principals import get_principal
 from manager.cluster.metrics import render_metrics
 from manager.cluster.readiness import check_ready
 from manager.ports.metrics import MEDIA_TYPE
-from manager.routes.envs import Cluster, Manager
+from manager.routes.envs import Cluster, Manager, restrict
 from manager.routes.stats import find_stats
 from manager.stats.metrics import render_usage_metrics
 
@@ -31,9 +34,14 @@ async def ready(env: Manager) -> JsonResponse:
 
 
 @router.get("/metrics", openapi_extra=describe(str, media_type="text/plain"))
-async def metrics(env: Manager, cluster: Cluster) -> Response:
+async def metrics(request: Request, env: Manager, cluster: Cluster) -> Response:
     """Return the metrics in Prometheus' format. The leader adds the cluster's resource usage."""
-    body = await render_metrics(env, cluster.rollout_monitor())
+    # The health port has no login, so it shows everything. Other listeners filter.
+    if get_principal(request.scope).kind is not PrincipalKind.ANONYMOUS:
+        cluster = restrict(cluster, request)
+    if (rights := cluster.rights) is not None and not rights.allows_anywhere("inspect", "system"):
+        raise PermissionDenied(f"{rights.user or 'the client'} lacks the right 'inspect system'")
+    body = await render_metrics(env, cluster.store.view(), cluster.rollout_monitor())
     if (stats := await find_stats(cluster, env)) is not None:
         body += await render_usage_metrics(stats)
     return Response(body, media_type=MEDIA_TYPE)

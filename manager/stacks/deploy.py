@@ -71,7 +71,13 @@ class DeployInProgress(Conflict):
 async def plan_stack(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
     """Return the changes and faults of a deploy, and change nothing. Errors: InvalidArgument."""
     request = await _prepare_request(env, request)
-    return await _plan(env, request, await check_request_images(env, request))
+    plan = await _plan(env, request, await check_request_images(env, request))
+    if env.rights is None:
+        return plan
+    from manager.access.core.redaction import hide_service_names  # noqa: PLC0415 - mostly off
+
+    view = env.store.view()
+    return replace(plan, Errors=[hide_service_names(e, view, env.rights) for e in plan.Errors])
 
 
 async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> StackDeployRequest:

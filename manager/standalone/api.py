@@ -18,11 +18,13 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from api.access.control import AccessControl
 from api.access.operation import Server
+from api.access.principal import Principal
 from api.access.route_index import get_prefix
 from api.access.table import OPERATIONS, find_operation
 from api.errors import SkepError, Unavailable, Unsupported
 from api.http.app import Api
 from api.http.bodies import BufferedResponse, JsonResponse
+from api.http.principals import get_principal
 from api.types.swarm import SwarmInfo
 from api.types.system import (
     ComponentVersion,
@@ -104,8 +106,9 @@ class DockerApiApp:
             return JsonResponse(_build_version())
 
         @router.get("/info")
-        async def info() -> JsonResponse:
-            return JsonResponse(_build_info(await self._get_swarm_info()))
+        async def info(request: Request) -> JsonResponse:
+            swarm = await self._get_swarm_info(get_principal(request.scope))
+            return JsonResponse(_build_info(swarm))
 
         @router.api_route("/{rest:path}", methods=["GET", "HEAD", "POST", "PUT", "DELETE"])
         async def refuse(rest: str) -> JsonResponse:
@@ -113,11 +116,12 @@ class DockerApiApp:
 
         return router
 
-    async def _get_swarm_info(self) -> SwarmInfo:
+    async def _get_swarm_info(self, principal: Principal) -> SwarmInfo:
         """Return the manager's part of `docker info`."""
         if self._is_locked():
             return SwarmInfo(LocalNodeState="locked")
-        response = await serve_local(self._manager_app, ApiRequest("GET", "/info", b"", (), b""))
+        request = ApiRequest("GET", "/info", b"", (), b"", principal)
+        response = await serve_local(self._manager_app, request)
         if response.status != _HTTP_OK:
             return SwarmInfo(LocalNodeState="pending", Error=response.body.decode(errors="replace"))
         return msgspec.json.decode(response.body, type=SwarmInfo)

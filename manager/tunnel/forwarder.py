@@ -14,6 +14,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from api.access.control import ALLOW_ALL, AccessControl
 from api.access.operation import Operation, Transfer
+from api.access.redactor import Redactor
 from api.access.table import find_operation
 from api.errors import Conflict, NoSuchContainer, SkepError, Unavailable
 from api.http.app import AccessMiddleware
@@ -21,7 +22,6 @@ from api.http.bodies import EncodedJsonResponse, JsonResponse, while_connected
 from api.http.principals import get_access_request, get_rights
 from api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
 from api.types.nodes import NodeState
-from manager.access.redactor import Redactor
 from manager.cluster.tasks.render import to_api
 from manager.core.dispatcher.member_names import get_container_id
 from manager.core.objects.task import Task

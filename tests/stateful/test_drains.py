@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from api.access.redactor import Redactor
 from api.errors import InvalidArgument
 from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.containers import Mount
@@ -15,7 +16,6 @@ from api.types.nodes import DrainRequest, DrainStatus, NodeDescription
 from api.types.resources import ResourceObject, ResourceRequirements
 from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import UNHEALTHY, Placement, TaskState
-from manager.access.redactor import Redactor
 from manager.cluster.nodes.inspect import inspect_node
 from manager.cluster.nodes.update import update_node
 from manager.cluster.services.create import create_service

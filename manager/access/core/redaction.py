@@ -1,61 +1,40 @@
-"""Hide the sensitive values of objects in responses, and restore them in updates."""
+"""Hide other scopes' services in messages, and restore hidden values in updates."""
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
-from typing import Any, TypeVar
+from collections.abc import Mapping
+from typing import Any, Final
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.access.redaction import HIDDEN, hide_credentials, hide_variables, is_credential
+from api.access.redaction import (
+    HIDDEN,
+    MAPS_WITH_CREDENTIALS,
+    hide_variables,
+)
+from api.access.rights import Rights
 from api.errors import InvalidArgument
-from api.types.configs import Config
 from api.types.container_spec import ContainerSpec
 from api.types.services import ServiceSpec
-from api.types.stacks import FieldChange
+from manager.core.objects.owners import get_owner
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
 
-T = TypeVar("T")
-
-_MAPS_WITH_CREDENTIALS = ("Labels", "Options")
-
-
-def hide_values(value: T) -> T:
-    """Return an API object without variables' values, credentials and a config's data."""
-    hidden: Any = value
-    match value:
-        case list():
-            hidden = [hide_values(item) for item in value]
-        case FieldChange():
-            hidden = _hide_change(value)
-        case Config():
-            labels = hide_credentials(value.Spec.Labels)
-            hidden = replace(value, Spec=replace(value.Spec, Data=b"", Labels=labels))
-        case Struct():
-            hidden = replace(value, **dict(_iter_hidden_fields(value)))
-    result: T = hidden
-    return result
+_NAMED_SERVICE: Final = re.compile(r"service '([^']+)'(?: \(\w+\))?")
 
 
-def _iter_hidden_fields(struct: Struct) -> Iterator[tuple[str, object]]:
-    for name in struct.__struct_fields__:
-        value = getattr(struct, name)
-        if name == "Env" and isinstance(struct, ContainerSpec):
-            yield name, hide_variables(value)
-        elif name in _MAPS_WITH_CREDENTIALS and isinstance(value, dict):
-            yield name, hide_credentials(value)
-        elif value and isinstance(value, Struct | list):
-            yield name, hide_values(value)
+def hide_service_names(message: str, state: View | Transaction, rights: Rights) -> str:
+    """Return an error message that names no service which the user may not list."""
 
+    def hide(match: re.Match[str]) -> str:
+        service = state.services.find(name=match[1])
+        is_visible = service is None or rights.allows("list", "service", get_owner(service))
+        return match[0] if is_visible else "a service of another scope"
 
-def _hide_change(change: FieldChange) -> FieldChange:
-    segments = change.Path.split(".")
-    start = next((n for n, name in enumerate(segments, 1) if name in _MAPS_WITH_CREDENTIALS), 0)
-    key, values = ".".join(segments[start:]), (change.Old or "", change.New or "")
-    if "Env" in segments or (start and any(is_credential(key, value) for value in values)):
-        return FieldChange(change.Path, change.Old and HIDDEN, change.New and HIDDEN)
-    return change
+    return _NAMED_SERVICE.sub(hide, message)
 
 
 def restore_values(sent: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
@@ -78,7 +57,7 @@ def _restore(sent: Any, stored: Any) -> Any:
         value, original = getattr(sent, name), getattr(stored, name, None)
         if name == "Env" and isinstance(sent, ContainerSpec):
             fields[name] = _restore_variables(value, original or [])
-        elif name in _MAPS_WITH_CREDENTIALS and isinstance(value, dict):
+        elif name in MAPS_WITH_CREDENTIALS and isinstance(value, dict):
             fields[name] = _restore_credentials(value, original or {})
         else:
             fields[name] = _restore(value, original)

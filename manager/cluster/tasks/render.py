@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from api.access.redactor import Redactor
 from api.types.cluster_networks import NetworkAttachment
 from api.types.objects import ObjectVersion
 from api.types.tasks import Task, TaskState, TaskStatus
-from manager.access.redactor import Redactor
 from manager.core.allocator.networks import is_address_visible
 from manager.core.cluster_network import find_network, network_to_api
 from manager.core.objects.owners import get_owner

@@ -16,6 +16,7 @@ from manager.core.object_events import ObjectEvent, to_object_event
 from manager.core.objects.access import AccessSettings
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
+from manager.core.objects.owners import get_owner
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.signing_key import SigningKey
@@ -64,9 +65,8 @@ def convert_entry(
         for number, object_event in events:
             if object_event is None or EventPosition(change.version, number) < start:
                 continue
-            labels = _get_labels(subject)
-            event = _to_cluster_event(object_event, subject, labels, change.time_ns, find)
-            if event_filter.matches(event, labels):
+            event = _to_cluster_event(object_event, subject, change.time_ns, find)
+            if event_filter.matches(event, _get_labels(subject)):
                 yield Update(event, EventPosition(change.version, number + 1))
 
 
@@ -119,15 +119,22 @@ def _get_labels(subject: Any) -> Mapping[str, str]:
             return subject.spec.Labels or {}
 
 
+def _find_owner(subject: object, find: FindObject) -> str:
+    if not isinstance(subject, Task):
+        return get_owner(subject)
+    service = find(SERVICES.kind, subject.service_id)
+    return get_owner(service) if service else subject.service_labels.get(NAMESPACE_LABEL, "")
+
+
 def _to_cluster_event(
-    source: ObjectEvent, subject: object, labels: Mapping[str, str], time_ns: int, find: FindObject
+    source: ObjectEvent, subject: object, time_ns: int, find: FindObject
 ) -> ClusterEvent:
     event = ClusterEvent(
         Type=source.Type,
         Action=source.Action,
         ID=source.ID,
         Attributes=source.Attributes,
-        Stack=labels.get(NAMESPACE_LABEL, ""),
+        Stack=_find_owner(subject, find),
         TimeNano=time_ns,
     )
     match subject:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from typing import TYPE_CHECKING
 
 from api.errors import InvalidArgument
 from api.filters import has_labels
 from api.types.cluster_events import GAP, ClusterEvent
+
+if TYPE_CHECKING:
+    from api.access.rights import Rights
 
 _KEYS = ("type", "action", "service", "stack", "node", "label")
 _TYPES = (
@@ -26,9 +30,12 @@ _TYPES = (
 
 
 class EventFilter:
-    """The filters of one reader. Errors: InvalidArgument for an unknown key or type."""
+    """One reader's filters and rights. Errors: InvalidArgument for an unknown key or type."""
 
-    def __init__(self, filters: Mapping[str, Collection[str]]) -> None:
+    def __init__(
+        self, filters: Mapping[str, Collection[str]], rights: Rights | None = None
+    ) -> None:
+        self._rights = rights
         self._values: dict[str, set[str]] = {}
         for key, values in filters.items():
             name = "action" if key == "event" else key  # the key of `docker events`
@@ -46,7 +53,11 @@ class EventFilter:
 
     def includes_containers_of(self, node_id: str, node_name: str) -> bool:
         """Return whether any container event of a node can match."""
-        return self._allows("type", "container") and self._allows("node", node_id, node_name)
+        return (
+            self._allows("type", "container")
+            and self._allows("node", node_id, node_name)
+            and (self._rights is None or self._rights.allows_anywhere("watch", "container"))
+        )
 
     def matches(self, event: ClusterEvent, labels: Mapping[str, str]) -> bool:
         """Return whether to deliver an event, whose object has these labels."""
@@ -58,11 +69,26 @@ class EventFilter:
             and self._allows("stack", event.Stack)
             and self._allows("node", event.NodeID, event.Node)
             and has_labels(labels, self._values.get("label", ()))
+            and (self._rights is None or _may_watch(self._rights, event))
         )
 
     def _allows(self, key: str, *candidates: str) -> bool:
         values = self._values.get(key)
         return not values or not values.isdisjoint(candidates)
+
+
+def _may_watch(rights: Rights, event: ClusterEvent) -> bool:
+    match event.Type:
+        case "container":  # its node knows the owner, and has filtered for the same user
+            return True
+        case "config" | "network" | "secret" | "service" | "stack" | "task" as kind:
+            return rights.allows("watch", kind, event.Stack)
+        case "node":
+            return rights.allows_anywhere("watch", "node")
+        case "signing-key" | "trust":
+            return rights.allows_anywhere("watch", "cluster")
+        case _:
+            return rights.allows("watch", "access", "")
 
 
 def _check_choice(noun: str, value: str, choices: Collection[str]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
@@ -34,6 +35,8 @@ from manager.gateway.core.labels import PORT, http_settings
 from manager.gateway.core.orders import compute_retry_time_ns
 
 ORDER_IN_PROGRESS: Final = "its order is in progress"
+# A node joins the problems of its routes with "; ".
+_SERVICE_PROBLEM: Final = re.compile(r"service (\w+): .*?(?:; (?=service \w+: )|\Z)", re.DOTALL)
 _EXPIRY_WARNING_NS: Final = 14 * 24 * 3600 * 10**9
 
 
@@ -158,5 +161,15 @@ def _iter_node_problems(view: View, reports: Mapping[str, GatewayReport]) -> Ite
     for node in view.nodes:
         report = reports.get(node.id)
         # A node that no longer needs a gateway stops reporting, so ignore its last report.
-        if report is not None and report.problem and is_live(node) and node.gateway_networks:
-            yield f"node {node.display_name}: {report.problem}"
+        problem = "" if report is None else _select_listed(view, report.problem)
+        if problem and is_live(node) and node.gateway_networks:
+            yield f"node {node.display_name}: {problem}"
+
+
+def _select_listed(view: View, problem: str) -> str:
+    """Return a node's problem without the parts about services that a filtered view omits."""
+
+    def select(part: re.Match[str]) -> str:
+        return "" if part[1] in view.services and not view.services.lookup(part[1]) else part[0]
+
+    return _SERVICE_PROBLEM.sub(select, problem).removesuffix("; ")

@@ -56,7 +56,8 @@ def check_nodes(view: View) -> Iterator[Finding]:
             level = Level.WARNING if is_drained else Level.ERROR
             yield subject.report(level, "node-down", message, f"docker node ps {ref}")
         elif node.drain is not None and node.drain.state.is_active:
-            message = describe_drain(view, node).Message
+            drain = describe_drain(view, node)
+            message = drain.Message if drain.Tasks else "draining"  # a view may omit the tasks
             yield subject.report(Level.PROGRESS, "draining", message, f"skep node drain {ref}")
 
 

@@ -12,6 +12,7 @@ from secrets import token_bytes
 import pytest
 from msgspec.structs import replace
 
+from api.access.redactor import Redactor
 from api.addresses import AddressOutside
 from api.cluster_errors import FailedPrecondition
 from api.errors import SkepError
@@ -27,7 +28,6 @@ from api.types.objects import Driver
 from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService
 from api.types.services import ServiceSpec
 from api.types.tasks import UNHEALTHY, TaskState, TaskStatus
-from manager.access.redactor import Redactor
 from manager.cluster.attachments import AttachmentRequest, NotAttachable, attach, prune_attachments
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.networks.inspect import inspect_network

@@ -10,9 +10,9 @@ import pytest
 from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
+from api.access.redactor import Redactor
 from api.types.services import UpdateConfig
 from api.types.tasks import TaskSpec, TaskState
-from manager.access.redactor import Redactor
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object
 from manager.cluster.services.update import roll_back_service, update_service

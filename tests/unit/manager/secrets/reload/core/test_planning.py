@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from api.access.redactor import Redactor
 from api.change_mode import MODE_LABEL
 from api.filters import Filters
 from api.types.assignments import AssignedSecret
@@ -16,7 +17,6 @@ from api.types.nodes import NodeState
 from api.types.secrets import FileTarget, SecretReference, SecretSpec
 from api.types.services import ServiceMode, UpdateConfig, UpdateState
 from api.types.tasks import NODE_RESTARTED, UNHEALTHY, ReloadStatus, TaskState, TaskStatus
-from manager.access.redactor import Redactor
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.cluster.tasks.list import list_tasks

@@ -25,7 +25,7 @@ class Redactor:
         if self._rights is None or self._rights.allows("reveal", kind, owner):
             return value
         if id(value) not in self._hidden:
-            from manager.access.core.redaction import hide_values  # noqa: PLC0415 - mostly off
+            from api.access.redaction import hide_values  # noqa: PLC0415 - off in most clusters
 
             self._hidden[id(value)] = value, hide_values(value)
         hidden: T = self._hidden[id(value)][1]
