@@ -18,13 +18,13 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from api.access.control import AccessControl
 from api.access.operation import Server
-from api.access.principal import Principal
+from api.access.redactor import Redactor
 from api.access.route_index import get_prefix
 from api.access.table import OPERATIONS, find_operation
 from api.errors import SkepError, Unavailable, Unsupported
 from api.http.app import Api
 from api.http.bodies import BufferedResponse, JsonResponse
-from api.http.principals import get_principal
+from api.http.principals import get_rights
 from api.types.swarm import SwarmInfo
 from api.types.system import (
     ComponentVersion,
@@ -107,7 +107,8 @@ class DockerApiApp:
 
         @router.get("/info")
         async def info(request: Request) -> JsonResponse:
-            swarm = await self._get_swarm_info(get_principal(request.scope))
+            redactor = Redactor(get_rights(request.scope))
+            swarm = redactor.hide(await self._get_swarm_info(), "cluster", "")
             return JsonResponse(_build_info(swarm))
 
         @router.api_route("/{rest:path}", methods=["GET", "HEAD", "POST", "PUT", "DELETE"])
@@ -116,12 +117,11 @@ class DockerApiApp:
 
         return router
 
-    async def _get_swarm_info(self, principal: Principal) -> SwarmInfo:
+    async def _get_swarm_info(self) -> SwarmInfo:
         """Return the manager's part of `docker info`."""
         if self._is_locked():
             return SwarmInfo(LocalNodeState="locked")
-        request = ApiRequest("GET", "/info", b"", (), b"", principal)
-        response = await serve_local(self._manager_app, request)
+        response = await serve_local(self._manager_app, ApiRequest("GET", "/info", b"", (), b""))
         if response.status != _HTTP_OK:
             return SwarmInfo(LocalNodeState="pending", Error=response.body.decode(errors="replace"))
         return msgspec.json.decode(response.body, type=SwarmInfo)

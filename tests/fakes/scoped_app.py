@@ -1,0 +1,52 @@
+"""A manager's routes behind the real access check, over an in-memory cluster."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from api.types.access import AccessPolicy
+from manager.access.source import ManagerAccess
+from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
+from manager.ports.leadership import ApiRequest, ApiResponse
+from manager.routes.app import ManagerHttpApi
+from manager.routes.local_call import serve_local
+from manager.wiring import ROUTES
+from tests.fakes.access import user
+from tests.fakes.leadership import FakeLeader, FakeLeadership
+from tests.fakes.small_cluster import SmallCluster
+
+_JSON = ((b"content-type", b"application/json"),)
+
+
+class ScopedApp:
+    """Sends requests as Unix users, whose names in grants are `unix:NAME`."""
+
+    def __init__(self, cluster: SmallCluster) -> None:
+        self.store = cluster.store
+        access = ManagerAccess.create()
+        access.source.store = cluster.store
+        self._app = ManagerHttpApi(FakeLeadership(), FakeLeader(), cluster.store, access.control)
+        self._app.state.cluster_env = cluster.env
+        self._app.state.enforcer = access.enforcer
+        for routes in ROUTES:
+            self._app.include_router(routes.router)
+
+    async def set_policy(self, policy: AccessPolicy) -> None:
+        """Turn access control on."""
+        settings = AccessSettings(id=ACCESS_SETTINGS_ID, policy=policy)
+        await self.store.update(lambda tx: tx.access_settings.create(settings))
+
+    async def send(self, name: str, method: str, target: str, content: Any = None) -> ApiResponse:
+        """Send a request as the user `name`."""
+        path, _, query = target.partition("?")
+        body = b"" if content is None else msgspec.json.encode(content)
+        request = ApiRequest(method, path, query.encode(), _JSON, body, user(f"{name}@host"))
+        return await serve_local(self._app, request)
+
+    async def request(self, name: str, method: str, target: str, content: Any = None) -> Any:
+        """Return the decoded response to a request that must succeed."""
+        response = await self.send(name, method, target, content)
+        assert response.status < 300, response.body
+        return msgspec.json.decode(response.body) if response.body else None
