@@ -38,6 +38,7 @@ from engine.adapters.runtime.runc import Runc
 from engine.adapters.runtime.stats_files import KernelStatsFiles
 from engine.adapters.volume_disk import LocalVolumeDisk
 from engine.builder.buildkit.lazy_server import LazyBuildServer
+from engine.builder.cache.restore import load_caches
 from engine.builder.cache.restore import restore_cache as restore_builds
 from engine.builder.env import BuildEnv
 from engine.builder.snapshots.snapshotter import StepSnapshotter
@@ -154,7 +155,7 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
     async with AsyncExitStack() as resources:
         engine = await _create_engine(settings, resources, cluster or NoCluster())
         env = engine.containers
-        await engine.build.cache.load()  # first, so that the image GC keeps the cache's layers
+        await load_caches(engine.build)  # first, so that the image GC keeps the cache's layers
         await restore_images(env.images)
         await env.trust.load()
         resources.push_async_callback(env.trust.close)

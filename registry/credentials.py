@@ -6,6 +6,7 @@ import structlog
 
 from api.types.registry import AuthConfig
 from registry.core.auth import MalformedAuth, auth_from_header
+from registry.port import DelegatedAuth
 
 log = structlog.get_logger(__name__)
 
@@ -20,3 +21,11 @@ def parse_credentials(header: str) -> AuthConfig | None:
     except MalformedAuth as error:
         log.warning("registry.malformed_credentials_ignored", reason=error.message)
         return None
+
+
+def has_credentials(auth: AuthConfig | None) -> bool:
+    """Return whether a request may have more rights than an anonymous one."""
+    return auth is not None and (
+        isinstance(auth, DelegatedAuth)
+        or bool(auth.username or auth.identitytoken or auth.registrytoken)
+    )

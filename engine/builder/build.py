@@ -40,6 +40,8 @@ async def build(
 
     Errors:  DockerfileError, StepFailed, and errors of the client, registries and the disk.
     """
+    if env.access is not None:
+        env.access.check_options(request.options)
     now_ns = env.clock.now_ns
     started_ns, sources = now_ns(), SourceFetcher(env, client, journal)
     try:
@@ -86,14 +88,15 @@ async def _build(
             create_linter, dockerfile, request.options.build_args.get(CHECK_ARG)
         )
         plan = await resolve_plan(definition, request.options, base_images, linter)
+        options = request.options
+        if env.access is not None:
+            options = await env.access.admit(options, plan)
         report_lint_warnings(linter, definition, journal)
         warn_unsupported_options(request, definition, journal)
         local_contexts.fetch(plan.local_paths, definition.ignore_patterns)
         imported_cache = ImportedCache(env, client, journal)
         await imported_cache.load(request.cache_from)
-        async with start_job(
-            env, request.options, client, journal, open_source, imported_cache
-        ) as job:
+        async with start_job(env, options, client, journal, open_source, imported_cache) as job:
             results = await solve(job, plan.steps)
             await env.cache.record_use(job.used_layers, now_ns())
             capture = capture_provenance(

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from engine.builder.cache.directories import CacheDirectories
+from engine.builder.cache.partitions import CachePartitions
 from engine.builder.cache.store import LayerCache
 from engine.builder.classic.active_builds import ActiveBuilds
 from engine.builder.executor.cgroups import BuildCgroups
@@ -27,6 +29,9 @@ from engine.ports.archiver import Archiver
 from engine.ports.pinned_paths import PinnedPaths
 from engine.settings import LiveSettings
 from process.clock import Clock
+
+if TYPE_CHECKING:
+    from engine.builder.access.limits import BuildAccess
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,6 +63,9 @@ class BuildEnv:
     running_steps: RunningSteps
     active_builds: ActiveBuilds
     history_dir: Path
+    namespace: str = ""  # the owner of the cache, the history and the active builds
+    partitions: CachePartitions | None = None  # only in the administrators' environment
+    access: BuildAccess | None = None  # only for a restricted user
 
     @property
     def export_id_maps(self) -> IdMaps | None:

@@ -49,6 +49,8 @@ async def run_subrequest(
         raise Unsupported(f"unsupported request {subrequest}")
     if subrequest == "frontend.subrequests.describe":
         return _to_metadata(*_describe_subrequests())
+    if env.access is not None:
+        env.access.check_options(request.options)
     fetcher = SourceFetcher(env, client, journal)
     try:
         client = await with_remote_context(request, client, fetcher)

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, ExitStack
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
 
 from engine.builder.cache.directories import CacheDirectories
+from engine.builder.cache.partitions import CachePartitions, PartitionRecords
 from engine.builder.cache.store import LayerCache
 from engine.builder.classic.active_builds import ActiveBuilds
 from engine.builder.env import BuildEnv
@@ -38,7 +42,7 @@ def create_build_env(
     resources.callback(sources.close)
     uploads = UploadedContexts(root / "uploads", containers.archiver)
     resources.callback(uploads.close)
-    return BuildEnv(
+    env = BuildEnv(
         settings=containers.settings,
         version=installed_version(),
         clock=clock,
@@ -58,6 +62,31 @@ def create_build_env(
         cache=LayerCache(records, containers.images.store),
         cache_dirs=CacheDirectories(records, mounts, clock),
         running_steps=RunningSteps(containers.kernel.features().cpus),
+        active_builds=ActiveBuilds(),
+        history_dir=root / "history",
+    )
+    # Partitions appear later, when the caller has moved the contents of `resources` elsewhere.
+    partition_resources = resources.enter_context(ExitStack())
+    create_partition = partial(_create_partition, env, partition_resources, records)
+    return replace(env, partitions=CachePartitions(root / "scopes", create_partition))
+
+
+def _create_partition(
+    env: BuildEnv, resources: ExitStack, all_records: Records, namespace: str, root: Path
+) -> BuildEnv:
+    """Return an environment with a cache and a history of its own."""
+    records = PartitionRecords(all_records, namespace)
+    mounts = StepMounts(root, env.settings.current.id_maps)
+    resources.callback(mounts.close)
+    sources = DiskSourceProvider(root / "sources", env.files, env.clock)
+    resources.callback(sources.close)
+    return replace(
+        env,
+        namespace=namespace,
+        sources=sources,
+        mounts=mounts,
+        cache=LayerCache(records, env.images.store),
+        cache_dirs=CacheDirectories(records, mounts, env.clock),
         active_builds=ActiveBuilds(),
         history_dir=root / "history",
     )

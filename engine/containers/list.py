@@ -34,6 +34,7 @@ from engine.core.containers.container_filters import (
 from engine.core.containers.container_state import Status
 from engine.core.containers.links import parse_links
 from engine.core.containers.status_text import status_text
+from engine.core.images.namespaces import split_namespace
 
 _SECOND_NS = 1_000_000_000
 _TASK_LABEL = "com.docker.swarm.task"
@@ -188,6 +189,10 @@ def _display_image(env: ContainersEnv, record: ContainerRecord) -> str:
         env.images.store.get_image_id(name) == record.image_id
         or record.image_id in (index.images if index else ())
         or _resolves_to_own_image(env, record)
+        or any(
+            split_namespace(stored)[1] == name
+            for stored in env.images.store.references(record.image_id)
+        )
     )
     return record.image_ref if is_current else record.image_id
 

@@ -61,6 +61,7 @@ async def commit_image(
     `write_tar` receives a file descriptor, and writes the tar to it.
     Errors:  NoSuchImage (the parent), InvalidArgument (too many layers), Internal (disk).
     """
+    env.check_names([parse_normalized(spec.reference)] if spec.reference else [])
     parent = env.store.resolve(spec.parent_id)
     parent_chain = parent.chain_ids[-1] if parent.chain_ids else None
     digest, _ = await env.blobs.ingest_from_writer(write_tar)

@@ -37,6 +37,7 @@ async def inspect_distribution(
     Errors:  NotFound, InvalidArgument, Internal (registry error, network error or timeout).
     """
     reference = parse_normalized(name).with_default_tag()
+    await env.check_registry(reference.domain)
     try:
         async with asyncio.timeout(timeout_s):
             return await _inspect(env, reference, auth)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
+from api.references import Reference
 from engine.events.bus import EventBus
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers
@@ -14,6 +16,9 @@ from process.clock import Clock
 from registry.core.manifest import OciPlatform
 from registry.port import Registry
 
+if TYPE_CHECKING:
+    from engine.images.access.limits import ImageAccess
+
 
 @dataclass(frozen=True, slots=True)
 class ContainerImageRef:
@@ -22,6 +27,7 @@ class ContainerImageRef:
     container_id: str
     image_id: str
     running: bool
+    stack: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +36,8 @@ class ImagesEnv:
 
     `container_image_refs` returns the image of each container. It returns the same object until
     a container changes, so callers can cache by identity. `transfers` runs downloads, `uploads`
-    runs pushes. `platform` is the host's platform, in OCI spelling (amd64).
+    runs pushes. `platform` is the host's platform, in OCI spelling (amd64). `access` is set for a
+    restricted user or a scope's task; `store` is then a view (see access/views.py).
     """
 
     settings: LiveSettings
@@ -44,3 +51,20 @@ class ImagesEnv:
     transfers: Transfers
     uploads: Transfers
     platform: OciPlatform
+    access: ImageAccess | None = None
+
+    @property
+    def event_owner(self) -> str:
+        """The stack that owns the events of operations, or ""."""
+        return "" if self.access is None else self.access.stack
+
+    def check_names(self, references: Iterable[Reference]) -> None:
+        """Refuse names that the user may not give to an image. Errors: PermissionDenied."""
+        if self.access is not None:
+            for reference in references:
+                self.access.check_name(reference)
+
+    async def check_registry(self, domain: str) -> None:
+        """Refuse a registry that the user may not send requests to. Errors: PermissionDenied."""
+        if self.access is not None:
+            await self.access.check_registry(domain, self.settings.current.insecure_registries)

@@ -12,8 +12,10 @@ from engine.core.images.pull_plan import LayerPlan
 from engine.images.env import ImagesEnv
 from engine.images.progress import ProgressBar, ProgressOutput
 from engine.images.register import LayerBlob, unpack_layer
+from engine.images.reuse import may_reuse_blob
 from engine.images.transfers import ReportBytes
 from engine.ports.storage import Layer
+from process.tasks import finish_in_thread
 from registry.core.manifest import Descriptor
 
 
@@ -29,13 +31,15 @@ async def fetch_layer(
     Errors:  InvalidArgument (wrong digest), and errors of the registry and the snapshotter.
     """
     layer_id = short_id(plan.blob.digest)
-    if not env.blobs.has(plan.blob.digest) or env.blobs.size(plan.blob.digest) < plan.blob.size:
+    digest = plan.blob.digest
+    if not may_reuse_blob(env, reference, digest) or env.blobs.size(digest) < plan.blob.size:
         bar = ProgressBar(
             progress, layer_id, plan.blob.size, "Downloading", final_status="Verifying Checksum"
         )
-        await env.transfers.run_or_join(
-            plan.blob.digest, _create_download(env, reference, plan.blob, auth), bar
-        )
+        # A scope must not receive the bytes that another repository sends for this digest.
+        source = "" if env.access is None else reference.name
+        download = _create_download(env, reference, plan.blob, auth, source)
+        await env.transfers.run_or_join(digest + source, download, bar)
     progress.report_step("Download complete", layer_id)
 
     def report_extracting(count: int) -> None:
@@ -48,19 +52,24 @@ async def fetch_layer(
 
 
 def _create_download(
-    env: ImagesEnv, reference: Reference, blob: Descriptor, auth: AuthConfig | None
+    env: ImagesEnv, reference: Reference, blob: Descriptor, auth: AuthConfig | None, source: str
 ) -> Callable[[ReportBytes], Awaitable[None]]:
     """Return a function that downloads and verifies a blob, for `Transfers.run_or_join`.
 
     A resumed download with a wrong digest is retried once from the start: the earlier partial
-    download may have been corrupt.
+    download may have been corrupt. A download with its own `source` is not resumed later.
     """
 
     async def download(report: ReportBytes) -> None:
-        path, resumed_at = env.blobs.partial(blob.digest)
-        await env.registry.download(reference, blob, auth, path, report)
+        path, resumed_at = env.blobs.partial(blob.digest, source)
         try:
-            await env.blobs.commit_partial(blob.digest, blob.size)
+            await env.registry.download(reference, blob, auth, path, report)
+        except BaseException:
+            if source:
+                await finish_in_thread(path.unlink, missing_ok=True)
+            raise
+        try:
+            await env.blobs.commit_partial(blob.digest, blob.size, source)
         except InvalidArgument:
             if resumed_at == 0:
                 raise

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from api.errors import InvalidArgument, Unsupported
+from api.references import parse_normalized
 from api.types.containers import ContainerConfig
 from engine.core.images.image_config import ConfigRootFS, History, ImageConfigFile, encode_config
 from engine.core.images.image_names import parse_new_tag
@@ -64,6 +65,7 @@ async def import_image(
     Errors:  InvalidArgument (tar, name, changes), Internal (disk).
     """
     references = _parse_references(spec)
+    env.check_names(map(parse_normalized, references))
     config = spec.apply_changes(ContainerConfig())
 
     digest, _ = await env.blobs.ingest_uncompressed(chunks)

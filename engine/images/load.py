@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from api.errors import InvalidArgument, NotFound
 from api.ids import short_id
+from api.references import parse_normalized
 from engine.core.images.chain import chain_ids
 from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
 from engine.core.images.platform import format_platform, matches_platform
@@ -45,7 +46,9 @@ async def load(
     """
     staging = await env.blobs.stage(chunks)
     try:
-        for planned in plan_archive(staging, env.platform, platform):
+        plan = plan_archive(staging, env.platform, platform)
+        env.check_names(parse_normalized(name) for planned in plan for name in planned.references)
+        for planned in plan:
             _check_platform(staging, planned, platform)
             if planned.index is None:
                 image = await _load_image(env, staging, planned, progress)

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from api.references import parse_normalized
 from api.types.registry import AuthConfig, AuthResponse
 from engine.images.env import ImagesEnv
-from registry.core.auth import expand_auth_field
+from registry.core.auth import expand_auth_field, registry_domain
 
 
 async def login(env: ImagesEnv, auth: AuthConfig) -> AuthResponse:
@@ -12,4 +13,5 @@ async def login(env: ImagesEnv, auth: AuthConfig) -> AuthResponse:
 
     Errors:  LoginFailed (401), Internal (registry unreachable).
     """
+    await env.check_registry(parse_normalized(f"{registry_domain(auth.serveraddress)}/x").domain)
     return AuthResponse("Login Succeeded", await env.registry.login(expand_auth_field(auth)))

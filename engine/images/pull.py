@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass
+from functools import partial
 
 from api.errors import InvalidArgument, NoSpaceLeft, NotFound
 from api.ids import short_id
@@ -26,6 +27,7 @@ from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.record import ImageRecord
 from engine.images.register import register_image, single_chunk
 from engine.images.release import release
+from engine.images.reuse import may_reuse_blob
 from engine.images.tag_index import rollback_on_failure
 from engine.ports.storage import Layer
 from process.error_groups import unwrap_group
@@ -37,6 +39,7 @@ from registry.core.manifest import (
     OciPlatform,
     parse_manifest,
 )
+from registry.credentials import has_credentials
 from registry.port import FetchedManifest
 
 
@@ -93,6 +96,7 @@ async def pull(
     Errors:  InvalidArgument, NotFound, Internal (the registry is unreachable or returns an error).
     """
     base_reference = parse_pull_reference(reference, tag)
+    await env.check_registry(base_reference.domain)
     request = _PullRequest(
         platform, parse_platform(platform, env.platform), auth, keep_other_platforms
     )
@@ -163,7 +167,7 @@ async def _pull_one(
         manifest,
         config.rootfs.diff_ids,
         lambda chain: env.store.layer(chain) is not None and env.snapshotter.has_layer(chain),
-        env.blobs.has,
+        lambda digest: may_reuse_blob(env, reference, digest),
     )
     names = [str(reference.bare().with_digest(fetched.digest))]
     if reference.tag and not reference.digest:
@@ -198,7 +202,7 @@ async def _fetch_image(
     chains = [plan.chain_id for plan in plans]
     try:
         with env.store.holding([*blobs, *chains]):
-            layer_digests = _select_layer_blobs(env, plans)
+            layer_digests = _select_layer_blobs(env, reference, plans)
             layers = await _fetch_layers(env, reference, plans, layer_digests, request, progress)
             await env.blobs.ingest(
                 single_chunk(resolved.config), config_digest, len(resolved.config)
@@ -208,15 +212,20 @@ async def _fetch_image(
             )
             matches_manifest = layer_digests == [plan.blob.digest for plan in plans]
             manifest_digest = resolved.digest if matches_manifest else ""
+            is_private = has_credentials(request.auth) and env.store.has_policy()
+            register = partial(
+                register_image,
+                env,
+                config_digest,
+                manifest_digest,
+                layers,
+                layer_digests,
+                is_private=is_private,
+            )
             if request.keep_other_platforms:
                 async with rollback_on_failure(env):
-                    image = await register_image(
-                        env, config_digest, manifest_digest, layers, layer_digests, []
-                    )
-                    return await add_platform(env, image, names)
-            return await register_image(
-                env, config_digest, manifest_digest, layers, layer_digests, names
-            )
+                    return await add_platform(env, await register([]), names)
+            return await register(names)
     except BaseException as error:
         discard_blobs = isinstance(error, InvalidArgument | NoSpaceLeft)
         await release(env, blobs if discard_blobs else [], chains)
@@ -252,7 +261,7 @@ async def _fetch_config(
     """Return the configuration, from the store if possible. Errors: InvalidArgument (digest)."""
     if blob.size > MAX_CONFIG_BYTES:
         raise InvalidArgument(f"image configuration is larger than {MAX_CONFIG_BYTES} bytes")
-    if env.blobs.has(blob.digest):
+    if env.blobs.has(blob.digest) and (env.access is None or env.store.find(blob.digest)):
         return await asyncio.to_thread(env.blobs.read, blob.digest)
     document = await env.registry.read_blob(reference, blob, request.auth)
     if digest_of(document, algorithm_of(blob.digest)) != blob.digest:
@@ -260,7 +269,7 @@ async def _fetch_config(
     return document
 
 
-def _select_layer_blobs(env: ImagesEnv, plans: list[LayerPlan]) -> list[str]:
+def _select_layer_blobs(env: ImagesEnv, reference: Reference, plans: list[LayerPlan]) -> list[str]:
     """Return the digest of the blob to use for each layer.
 
     If a layer is already unpacked from a different blob (loaded from an archive, or compressed
@@ -269,7 +278,7 @@ def _select_layer_blobs(env: ImagesEnv, plans: list[LayerPlan]) -> list[str]:
     reusable_chains = {plan.chain_id for plan in plans if plan.is_unpacked and not plan.is_fetched}
     blobs_by_chain = {
         chain: image.layer_digests[index]
-        for image in env.store.all()
+        for image in env.store.list_reusable(reference.name)
         for index, chain in enumerate(image.chain_ids)
         if chain in reusable_chains and env.blobs.has(image.layer_digests[index])
     }
@@ -289,7 +298,8 @@ async def _fetch_layers(
     missing: list[int] = []
     for index, plan in enumerate(plans):
         record = env.store.layer(plan.chain_id)
-        if plan.is_unpacked and record is not None and env.blobs.has(layer_digests[index]):
+        is_stored = may_reuse_blob(env, reference, layer_digests[index], plan.diff_id)
+        if plan.is_unpacked and record is not None and is_stored:
             layers[index] = Layer(record.diff_id, record.chain_id, record.size)
             progress.report_step("Already exists", short_id(plan.blob.digest))
         else:

@@ -92,6 +92,7 @@ async def push(
         base_reference = base_reference.bare().with_tag(tag)
     if base_reference.digest:
         raise InvalidArgument("cannot push a digest reference")
+    await env.check_registry(base_reference.domain)
     return await _push_all(env, base_reference, platform, auth, progress, manifest_hook)
 
 

@@ -11,6 +11,7 @@ from engine.core.images.chain import chain_id, chain_ids
 from engine.core.images.image_config import parse_image_config
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, LayerRecord
+from engine.images.reuse import verify_diff_id
 from engine.ports.storage import Layer
 from process.error_groups import unwrap_group
 from registry.core.digest import digest_of
@@ -44,13 +45,14 @@ async def unpack_layer(
     with env.store.named_lock(chain) as lock:
         async with lock:
             existing = env.store.layer(chain)
-            if existing is not None and env.snapshotter.has_layer(chain):
-                return Layer(existing.diff_id, existing.chain_id, existing.size)
-            layer = await env.snapshotter.unpack(
-                parent, env.blobs.path(blob.digest), diff_id=blob.diff_id, progress=progress
-            )
-            env.store.record_layer(LayerRecord(layer.diff_id, layer.chain_id, layer.size))
-            return layer
+            if existing is None or not env.snapshotter.has_layer(chain):
+                layer = await env.snapshotter.unpack(
+                    parent, env.blobs.path(blob.digest), diff_id=blob.diff_id, progress=progress
+                )
+                env.store.record_layer(LayerRecord(layer.diff_id, layer.chain_id, layer.size))
+                return layer
+    await verify_diff_id(env, blob.digest, blob.diff_id)
+    return Layer(existing.diff_id, existing.chain_id, existing.size)
 
 
 async def unpack_layers(
@@ -92,12 +94,15 @@ async def register_image(
     layer_digests: Sequence[str],
     references: Sequence[str],
     parent: str = "",
+    *,
+    is_private: bool = False,
 ) -> ImageRecord:
     """Register an image with a stored configuration, unpacked layers and references.
 
     The image id is always a sha256 digest, even if `config_digest` uses another algorithm.
     `references` are normalized and have a tag or digest; they are moved from other images if
     necessary. `layer_digests` identify the stored blobs, base first. The caller publishes events.
+    An administrator's image is shared with all scopes, unless `is_private` is set.
     Errors:  InvalidArgument if the configuration is malformed or its diff ids do not match.
     """
     document = env.blobs.read(config_digest)
@@ -128,7 +133,9 @@ async def register_image(
         tagged_ns=env.clock.now_ns() if references else (existing.tagged_ns if existing else 0),
     )
     layer_records = [LayerRecord(layer.diff_id, layer.chain_id, layer.size) for layer in layers]
-    await env.store.put(record, layer_records, references)
+    await env.store.put(record, layer_records, references, owners=() if is_private else None)
+    if not is_private:
+        await env.store.share(record.id)
     return record
 
 

@@ -26,7 +26,8 @@ async def release(env: ImagesEnv, digests: Iterable[str], chain_ids: Iterable[st
                 if await env.snapshotter.remove_layer(chain):
                     env.store.forget_layer(chain)
                     deleted.append(chain)
-    candidates, env.store.indexes.gc_candidates = env.store.indexes.gc_candidates, set()
+    candidates = env.store.indexes.gc_candidates.copy()
+    env.store.indexes.gc_candidates.clear()
     for digest in dict.fromkeys([*digests, *candidates]):
         if digest in env.store.digests_in_use():
             continue

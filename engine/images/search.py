@@ -29,5 +29,6 @@ async def search(
     """
     check_filters(filters)
     domain, repository_term = split_term(term)
+    await env.check_registry(domain)
     results = await env.registry.search(domain, build_search_query(repository_term, limit), auth)
     return [result for result in results if matches_filters(result, filters)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections import Counter
-from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -13,11 +13,14 @@ import msgspec
 
 from api.errors import AmbiguousPrefix, NoSuchImage
 from api.references import Reference, parse_normalized
+from engine.images.catalog import ImageCatalog
 from engine.images.indexes import IndexTable
+from engine.images.owners import OwnerTable
 from engine.images.record import CompressedBlobInfo, ImageRecord, IndexRecord, LayerRecord
 from engine.ports.records import RecordChange, Records
 
 _HEX = re.compile(r"[0-9a-f]{1,64}")
+_SHORT_ID_LENGTH = 12
 
 
 class ImageStore:
@@ -32,24 +35,35 @@ class ImageStore:
 
     def __init__(self, records: Records) -> None:
         self._records = records
-        self._images: dict[str, ImageRecord] = {}
-        self._references: dict[str, str] = {}
-        self._references_by_image: dict[str, set[str]] = {}
+        self._catalog = ImageCatalog()
+        self.owners = OwnerTable()
+        self.has_policy: Callable[[], bool] = lambda: False
+        """Returns whether access control is on."""
         self._layers: dict[str, LayerRecord] = {}
         self._compressed: dict[str, CompressedBlobInfo] = {}
         self._proofs: dict[str, bytes] = {}
         self._unsynced_layers: set[str] = set()
         self._held: Counter[str] = Counter()
-        self.indexes = IndexTable()
         self._named_locks: dict[str, asyncio.Lock] = {}
         self.view_cache: dict[Hashable, Any] = {}
+
+    @property
+    def catalog(self) -> ImageCatalog:
+        """The images and their names. Callers must not modify it."""
+        return self._catalog
+
+    @property
+    def indexes(self) -> IndexTable:
+        """The indexes of the references."""
+        return self.catalog.indexes
 
     async def load(self) -> None:
         """Load all images, layers, references and indexes from the database."""
         images = await self._records.load("image")
         layers = await self._records.load("layer")
         references = await self._records.load("reference")
-        self._images = {
+        self._catalog = ImageCatalog()
+        self.catalog.images = {
             image_id: msgspec.json.decode(data, type=ImageRecord)
             for image_id, data in images.items()
         }
@@ -62,23 +76,23 @@ class ImageStore:
             digest: msgspec.json.decode(data, type=CompressedBlobInfo)
             for digest, data in compressed.items()
         }
-        self._references = {}
-        self._references_by_image = {}
         for name, document in references.items():
             image_id = document.decode()
-            if image_id in self._images:
-                self._set_reference(name, image_id)
+            if image_id in self.catalog.images:
+                self.catalog.set_reference(name, image_id)
         await self._load_indexes()
         await self._load_proofs()
+        await self._load_owners()
         self.view_cache.clear()
 
     async def _load_indexes(self) -> None:
         """Load the indexes; drop those whose reference or images an older release has changed."""
-        self.indexes = IndexTable()
         stale = []
         for name, document in (await self._records.load("index")).items():
             index = msgspec.json.decode(document, type=IndexRecord)
-            if self._references.get(name) == index.image and self._images.keys() >= {*index.images}:
+            if self.catalog.references.get(name) == index.image and self.catalog.images.keys() >= {
+                *index.images
+            }:
                 self.indexes.put(name, index)
             else:
                 stale.append(name)
@@ -88,9 +102,18 @@ class ImageStore:
     async def _load_proofs(self) -> None:
         """Load the images' signatures; drop those whose image an older release has removed."""
         proofs = await self._records.load("signature")
-        self._proofs = {key: proofs[key] for key in proofs.keys() & self._images.keys()}
-        if stale := proofs.keys() - self._images.keys():
+        self._proofs = {key: proofs[key] for key in proofs.keys() & self.catalog.images.keys()}
+        if stale := proofs.keys() - self.catalog.images.keys():
             await self._records.apply([RecordChange("signature", key, None) for key in stale])
+
+    async def _load_owners(self) -> None:
+        """Load the images' owners; drop those whose image an older release has removed."""
+        keys = (await self._records.load("image owner")).keys()
+        stale = {key for key in keys if key.partition(" ")[0] not in self.catalog.images}
+        self.owners = OwnerTable()
+        self.owners.apply(RecordChange("image owner", key, b"") for key in keys - stale)
+        if stale:
+            await self._records.apply([RecordChange("image owner", key, None) for key in stale])
 
     async def forget_indexes(self, references: Sequence[str]) -> None:
         """Remove the indexes of these references, which keep pointing to their images."""
@@ -106,7 +129,7 @@ class ImageStore:
         Errors:  NoSuchImage, AmbiguousPrefix, InvalidArgument (malformed reference).
         """
         image_id = self.resolve_id(ref)
-        return self._images[image_id]
+        return self.catalog.images[image_id]
 
     def resolve_id(self, ref: str) -> str:
         """Return the id that `resolve` would find. Errors: as `resolve`."""
@@ -123,18 +146,24 @@ class ImageStore:
                 return resolved
         if not _HEX.fullmatch(hex_id):
             raise NoSuchImage(_with_tag(ref))
-        matches = [image_id for image_id in self._images if image_id.startswith(digest)]
+        matches = [image_id for image_id in self.catalog.images if image_id.startswith(digest)]
+        if len(ref) < _SHORT_ID_LENGTH and ref == hex_id:
+            matches = [*filter(self._may_abbreviate, matches)]
         if not matches:
             raise NoSuchImage(_with_tag(ref))
         if len(matches) > 1:
             raise AmbiguousPrefix(ref)
         return matches[0]
 
+    def _may_abbreviate(self, image_id: str) -> bool:
+        """Return False for a scope's image, whose id could begin with a name such as `db`."""
+        return not self.owners.get(image_id)
+
     def _find_by_digest(self, digest: str) -> str | None:
         """Return the image id for a config, manifest or index digest; clients use all three."""
-        if digest in self._images:
+        if digest in self.catalog.images:
             return digest
-        for image in self._images.values():
+        for image in self.catalog.images.values():
             if image.manifest_digest == digest:
                 return image.id
         for index in self.indexes.all().values():
@@ -153,28 +182,32 @@ class ImageStore:
 
     def _find_by_reference(self, reference: Reference) -> str | None:
         if reference.digest:
-            by_digest = self._references.get(f"{reference.name}@{reference.digest}")
-            if by_digest is None and reference.digest in self._images:
+            by_digest = self.catalog.references.get(f"{reference.name}@{reference.digest}")
+            if by_digest is None and reference.digest in self.catalog.images:
                 names = {parse_normalized(name).name for name in self.references(reference.digest)}
                 return reference.digest if reference.name in names else None
             return by_digest
-        return self._references.get(str(reference.with_default_tag()))
+        return self.catalog.references.get(str(reference.with_default_tag()))
 
     def find(self, image_id: str) -> ImageRecord | None:
         """Return an image by its full id."""
-        return self._images.get(image_id)
+        return self.catalog.images.get(image_id)
 
     def all(self) -> list[ImageRecord]:
         """Return all images, in no particular order."""
-        return list(self._images.values())
+        return list(self.catalog.images.values())
+
+    def list_reusable(self, repository: str) -> list[ImageRecord]:
+        """Return the images whose layers a pull from a repository may reuse."""
+        return self.all()
 
     def references(self, image_id: str) -> list[str]:
         """Return the full references of an image, sorted: tags and digests."""
-        return sorted(self._references_by_image.get(image_id, ()))
+        return sorted(self.catalog.references_by_image.get(image_id, ()))
 
     def get_image_id(self, reference: str) -> str | None:
         """Return the id of the image that a full reference points to, or None."""
-        return self._references.get(reference)
+        return self.catalog.references.get(reference)
 
     def layer(self, chain_id: str) -> LayerRecord | None:
         """Return the record of an unpacked layer."""
@@ -205,7 +238,7 @@ class ImageStore:
 
     async def put_proofs(self, image_id: str, document: bytes) -> None:
         """Store an image's accepted signatures, unless the image has been removed."""
-        if image_id in self._images:
+        if image_id in self.catalog.images:
             self._proofs[image_id] = document
             await self._records.apply([RecordChange("signature", image_id, document)])
 
@@ -219,10 +252,12 @@ class ImageStore:
         layers: Iterable[LayerRecord],
         references: Sequence[str],
         index: IndexRecord | None = None,
+        owners: Collection[str] | None = None,
     ) -> None:
         """Write an image with its layers and references in one transaction.
 
-        `index` replaces any index that the references had.
+        `index` replaces any index that the references had. With `owners`, even if empty, a new
+        image is private. Private images, also those of `index`, gain these owners.
         """
         layers = list(layers)
         if self._has_new_files(image, index):
@@ -236,14 +271,40 @@ class ImageStore:
         document = None if index is None else msgspec.json.encode(index)
         index_names = [name for name in references if index or self.indexes.get(name)]
         changes += [RecordChange("index", name, document) for name in index_names]
-        await self._records.apply(changes)
+        owner_changes = [] if owners is None else self._plan_owners(image, index, owners)
+        await self._records.apply(changes + owner_changes)
+        self.owners.apply(owner_changes)
         self._layers.update({layer.chain_id: layer for layer in layers})
-        self._images[image.id] = image
+        self.catalog.images[image.id] = image
         for name in references:
-            self._set_reference(name, image.id)
+            self.catalog.set_reference(name, image.id)
         for name in index_names:
             self.indexes.put(name, index)
         self.view_cache.clear()
+
+    def _plan_owners(
+        self, image: ImageRecord, index: IndexRecord | None, owners: Collection[str]
+    ) -> list[RecordChange]:
+        return [
+            change
+            for image_id in {image.id, *(index.images if index else ())}
+            if self.owners.is_private(image_id) or image_id not in self.catalog.images
+            for change in self.owners.plan_addition(image_id, owners)
+        ]
+
+    async def share(self, image_id: str) -> None:
+        """Make an image visible to all scopes."""
+        await self._change_owners(self.owners.plan_removal(image_id))
+
+    async def disown(self, image_id: str, namespaces: Collection[str]) -> None:
+        """Remove owners of an image, which stays private."""
+        await self._change_owners(self.owners.plan_removal(image_id, namespaces))
+
+    async def _change_owners(self, changes: Sequence[RecordChange]) -> None:
+        if changes:
+            await self._records.apply(changes)
+            self.owners.apply(changes)
+            self.view_cache.clear()
 
     async def tag(
         self, reference: str, image: ImageRecord, index: IndexRecord | None = None
@@ -255,7 +316,7 @@ class ImageStore:
         """Delete references and their indexes; unknown references are ignored."""
         await self._records.apply([*self._reference_deletions(references)])
         for name in references:
-            self._remove_reference(name)
+            self.catalog.remove_reference(name)
         self.view_cache.clear()
 
     async def drop(self, image_id: str, chain_ids: Sequence[str]) -> None:
@@ -267,17 +328,19 @@ class ImageStore:
         index_names = self.indexes.find_index_references(image_id)
         digests_of_other_images = {
             digest
-            for image in self._images.values()
+            for image in self.catalog.images.values()
             if image.id != image_id
             for digest in image.layer_digests
         }
         unused_digests = self._compressed.keys() - digests_of_other_images
+        owner_changes = self.owners.plan_removal(image_id)
         await self._records.apply(
             [
                 *self._reference_deletions(names),
                 *(RecordChange("index", name, None) for name in index_names),
                 RecordChange("image", image_id, None),
                 RecordChange("signature", image_id, None),
+                *owner_changes,
                 *(RecordChange("layer", chain_id, None) for chain_id in chain_ids),
                 *(RecordChange("blob", digest, None) for digest in unused_digests),
             ]
@@ -285,11 +348,12 @@ class ImageStore:
         for digest in unused_digests:
             self._compressed.pop(digest, None)
         for name in names:
-            self._remove_reference(name)
+            self.catalog.remove_reference(name)
         for name in index_names:
             self.indexes.put(name, None)
-        self._images.pop(image_id, None)
+        self.catalog.images.pop(image_id, None)
         self._proofs.pop(image_id, None)
+        self.owners.apply(owner_changes)
         for chain_id in chain_ids:
             self._layers.pop(chain_id, None)
         self.view_cache.clear()
@@ -335,21 +399,21 @@ class ImageStore:
     def digests_in_use(self) -> set[str]:
         """Return the blobs that images and indexes use."""
         used = self.indexes.digests()
-        for image in self._images.values():
+        for image in self.catalog.images.values():
             used.update(image.blobs)
         return used
 
     def chains_in_use(self) -> set[str]:
         """Return the layers that images use."""
-        return {chain_id for image in self._images.values() for chain_id in image.chain_ids}
+        return {chain_id for image in self.catalog.images.values() for chain_id in image.chain_ids}
 
     def by_reference(self) -> Mapping[str, str]:
         """Return every full reference with its image id. Callers must not modify it."""
-        return self._references
+        return self.catalog.references
 
     def _has_new_files(self, image: ImageRecord, index: IndexRecord | None) -> bool:
         """Return whether an image needs a blob or layer that may not be synced to disk yet."""
-        stored = self._images.get(image.id)
+        stored = self.catalog.images.get(image.id)
         return (
             stored is None
             or not {*image.blobs} <= {*stored.blobs}
@@ -363,20 +427,6 @@ class ImageStore:
             yield RecordChange("reference", name, None)
             if self.indexes.get(name):
                 yield RecordChange("index", name, None)
-
-    def _set_reference(self, name: str, image_id: str) -> None:
-        self._remove_reference(name)
-        self._references[name] = image_id
-        self._references_by_image.setdefault(image_id, set()).add(name)
-
-    def _remove_reference(self, name: str) -> None:
-        image_id = self._references.pop(name, None)
-        if image_id is not None:
-            names = self._references_by_image[image_id]
-            names.discard(name)
-            if not names:
-                del self._references_by_image[image_id]
-            self.indexes.put(name, None)
 
 
 def _with_tag(ref: str) -> str:

@@ -16,6 +16,7 @@ async def tag(env: ImagesEnv, ref: str, repository: str, tag_name: str) -> None:
     """
     image = env.store.resolve(ref)
     target = parse_new_tag(repository, tag_name)
+    env.check_names([target])
     tagged = replace(image, tagged_ns=env.clock.now_ns())
     await env.store.tag(str(target), tagged, env.store.find_index(ref))
     publish_event(env, "tag", image, target.familiar)

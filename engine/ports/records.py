@@ -9,6 +9,7 @@ from typing import Final, Literal, Protocol
 RecordKind = Literal[
     "container",
     "image",
+    "image owner",
     "reference",
     "index",
     "layer",
@@ -21,13 +22,24 @@ RecordKind = Literal[
     "volume",
     "build step",
     "build folder",
+    "scoped build cache",
     # Records of the swarm agent, which are stored in a separate database.
     "task",
     "cluster network",
 ]
 
 SYNCED_KINDS: Final[frozenset[RecordKind]] = frozenset(
-    {"container", "image", "reference", "index", "network", "volume", "trust policy", "access"}
+    {
+        "container",
+        "image",
+        "image owner",
+        "reference",
+        "index",
+        "network",
+        "volume",
+        "trust policy",
+        "access",
+    }
 )
 """The kinds of user-created objects, whose changes are fsynced.
 

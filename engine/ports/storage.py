@@ -96,13 +96,14 @@ class BlobStore(Protocol):
     async def delete(self, digest: str) -> None:
         """Delete a blob and its partial download, if they exist."""
 
-    def partial(self, digest: str) -> tuple[Path, int]:
+    def partial(self, digest: str, source: str = "") -> tuple[Path, int]:
         """Return the path and the current size of a partially downloaded blob.
 
-        The downloading caller appends to that file; only one writer at a time.
+        The downloading caller appends to that file; only one writer at a time. Each `source` has
+        its own file.
         """
 
-    async def commit_partial(self, digest: str, size: int | None = None) -> int:
+    async def commit_partial(self, digest: str, size: int | None = None, source: str = "") -> int:
         """Turn a complete partial download into the blob; return its size.
 
         Errors:  InvalidArgument on a wrong digest or size; the partial file is deleted.

@@ -18,7 +18,7 @@ from engine.routes.build_query import (
     parse_exporters,
     parse_prune_rule,
 )
-from engine.routes.envs import BuildKit, Builds
+from engine.routes.envs import BuildKit, Builds, get_user
 from engine.routes.progress import ProgressFeed, stream_progress
 from registry.core.auth import MalformedAuth, auths_from_header
 
@@ -43,6 +43,7 @@ async def build_image(request: Request, env: Builds, server: BuildKit, query: Qu
         credentials=_parse_credentials(request.headers.get("x-registry-config", "")),
         build_id=build_id,
         session=query.text("session"),
+        user=get_user(request),
         context_source=parse_context_source(query),
         is_quiet=query.boolean("q"),
         wants_trace=query.text("version") == "2",

@@ -7,12 +7,12 @@ from functools import partial
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
-from api.access.control import CallCheck
 from api.errors import InvalidArgument
 from api.http.hijack import Duplex, UpgradeResponse, get_connection
 from api.http.principals import get_principal
+from engine.builder.buildkit.lazy_server import BuildPeer
 from engine.routes.buildx import track_buildkit_connection
-from engine.routes.envs import BuildKit
+from engine.routes.envs import BuildKit, get_user, restrict_build_env
 
 router = APIRouter()
 
@@ -24,7 +24,7 @@ async def serve_grpc(request: Request, server: BuildKit) -> Response:
 
     async def serve(duplex: Duplex) -> None:
         with track_buildkit_connection(request):
-            await server.serve(duplex, _create_call_check(request))
+            await server.serve(duplex, _create_peer(request))
 
     return UpgradeResponse(serve, protocol="h2c")
 
@@ -36,15 +36,16 @@ async def accept_session(request: Request, server: BuildKit) -> Response:
     Responds with 400 without an upgrade request.
     """
     _check_upgrade(request)
-    headers, check = request.headers.items(), _create_call_check(request)
+    headers, peer = request.headers.items(), _create_peer(request)
     return UpgradeResponse(
-        partial(server.serve_session, headers=headers, check=check), protocol="h2c"
+        partial(server.serve_session, headers=headers, peer=peer), protocol="h2c"
     )
 
 
-def _create_call_check(request: Request) -> CallCheck:
-    """Return the access check for the calls inside a connection, which share its principal."""
-    return partial(request.app.access.check, get_principal(request.scope), "POST")
+def _create_peer(request: Request) -> BuildPeer:
+    """Return the client of a connection, whose calls all have the connection's principal."""
+    check = partial(request.app.access.check, get_principal(request.scope), "POST")
+    return BuildPeer(get_user(request), check, restrict_build_env)
 
 
 def _check_upgrade(request: Request) -> None:

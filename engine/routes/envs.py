@@ -7,6 +7,8 @@ from typing import Annotated, Any
 
 from fastapi import Depends, Request
 
+from api.access.request import AccessRequest
+from api.http.principals import get_access_request
 from engine.builder.buildkit.lazy_server import LazyBuildServer
 from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
@@ -23,9 +25,39 @@ def _from_app_state(name: str) -> Callable[[Request], Awaitable[Any]]:
     return read
 
 
-Builds = Annotated[BuildEnv, Depends(_from_app_state("build_env"))]
+async def _get_images(request: Request) -> ImagesEnv:
+    """Return the images that the user sees with the verb and the kind of the request's row."""
+    env: ImagesEnv = request.app.state.images_env
+    checked = get_access_request(request.scope)
+    if checked is None or checked.rights is None:
+        return env
+    from engine.images.access.views import restrict_images  # noqa: PLC0415 - off in most clusters
+
+    return restrict_images(
+        env, checked.rights, checked.operation.action, checked.operation.resource
+    )
+
+
+def get_user(request: Request) -> str:
+    """Return the client's name in grants; "" for local root, and without a policy."""
+    checked = get_access_request(request.scope)
+    return "" if checked is None else checked.user
+
+
+def restrict_build_env(env: BuildEnv, checked: AccessRequest | None) -> BuildEnv:
+    """Return the builder that a request or a gRPC call may use. Errors: PermissionDenied."""
+    if checked is None or checked.rights is None:
+        return env
+    raise NotImplementedError
+
+
+async def _get_builds(request: Request) -> BuildEnv:
+    return restrict_build_env(request.app.state.build_env, get_access_request(request.scope))
+
+
+Builds = Annotated[BuildEnv, Depends(_get_builds)]
 Containers = Annotated[ContainersEnv, Depends(_from_app_state("containers_env"))]
-Images = Annotated[ImagesEnv, Depends(_from_app_state("images_env"))]
+Images = Annotated[ImagesEnv, Depends(_get_images)]
 Volumes = Annotated[VolumesEnv, Depends(_from_app_state("volumes_env"))]
 System = Annotated[SystemEnv, Depends(_from_app_state("system_env"))]
 BuildKit = Annotated[LazyBuildServer, Depends(_from_app_state("build_server"))]

@@ -8,7 +8,7 @@ from functools import partial
 import msgspec
 from fastapi import APIRouter, Request, Response
 
-from api.errors import InvalidArgument, SkepError
+from api.errors import InvalidArgument, PermissionDenied, SkepError
 from api.filters import Filters
 from api.go_json import decode_like_go
 from api.http.bodies import (
@@ -18,6 +18,7 @@ from api.http.bodies import (
     StreamResponse,
     while_connected,
 )
+from api.http.principals import get_rights
 from api.http.query import Form, Query
 from api.progress import error_line
 from api.references import parse_normalized
@@ -143,6 +144,8 @@ async def load_images(request: Request, env: Images, query: Query) -> Response:
     platform = next(iter(_parse_archive_platforms(request, query)), None)
     try:
         return StreamResponse(await stream_load(env, request.stream(), platform, quiet=quiet))
+    except PermissionDenied:
+        raise
     except SkepError as error:
         # Clients expect this route's errors in the stream, with status 200.
         return EncodedJsonResponse(error_line(error.message))
@@ -243,6 +246,10 @@ async def remove_image(name: str, request: Request, env: Images, query: Query) -
     """Remove or untag an image."""
     query = query.without_newer_than(get_api_version(request), {"platforms": (1, 50)})
     platforms = _parse_platforms(query, "platforms")
+    if (rights := get_rights(request.scope)) is not None:
+        from engine.images.access.views import check_removable  # noqa: PLC0415 - rarely on
+
+        check_removable(request.app.state.images_env, rights, name)
     return JsonResponse(await remove(env, name, force=query.boolean("force"), platforms=platforms))
 
 

@@ -12,6 +12,7 @@ from api.errors import SkepError
 from api.references import parse_normalized
 from api.types.registry import AuthConfig
 from api.types.trust import TrustMode, TrustPolicy
+from engine.core.images.namespaces import split_namespace
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.select_platform import is_id_or_digest
@@ -80,7 +81,8 @@ class ImageChecker:
         self, policy: TrustPolicy, ref: str, image: ImageRecord
     ) -> tuple[ImageNames, RuleMatch]:
         store = self._images.store
-        local = [*store.references(image.id), *store.indexes.find_index_references(image.id)]
+        stored = [*store.references(image.id), *store.indexes.find_index_references(image.id)]
+        local = dict.fromkeys(split_namespace(name)[1] for name in stored)
         requested = None
         if not is_id_or_digest(image, ref):
             requested = parse_normalized(ref).with_default_tag()

@@ -77,7 +77,7 @@ class FakeSessions:
     def __init__(self, root: Path) -> None:
         self.root = root
 
-    async def get_client(self, session_id: str) -> BuildClient:
+    async def get_client(self, env: BuildEnv, user: str, session_id: str) -> BuildClient:
         assert "s1" == session_id
         folders = dict.fromkeys(["context", "dockerfile"], self.root)
         return FakeBuildClient(folders=folders, secrets={"s": b"secret"})
@@ -173,6 +173,7 @@ async def client(
     app = Api()
     app.state.build_server = FakeSessions(tmp_path)
     app.state.build_env = SimpleNamespace(
+        access=None,
         uploads=FakeUploads(tmp_path),
         active_builds=ActiveBuilds(),
         clock=FakeClock(),

@@ -20,7 +20,7 @@ from api.access.table import DOCKER_OPERATIONS, OPERATIONS, find_operation
 from api.http.app import Api
 from engine.builder.buildkit import client as session_client
 from engine.builder.buildkit import session_auth, session_content_store
-from engine.builder.buildkit.server import SESSION_METHOD, BuildKitServer
+from engine.builder.buildkit.server import BuildKitServer
 from engine.routes import unsupported
 from manager.standalone.api import DockerApiApp
 from tests.api.served import serve
@@ -111,7 +111,7 @@ def test_buildkit_calls_match_their_rows(tmp_path: Path, monkeypatch: pytest.Mon
 
     rows = {row.path for row in OPERATIONS if Server.BUILDKIT in row.server}
 
-    assert {*server._handlers, SESSION_METHOD} == rows
+    assert set(server.methods) == rows
 
 
 def test_session_calls_match_their_rows() -> None:

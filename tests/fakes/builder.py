@@ -98,6 +98,8 @@ class FakeBuilder:
         monkeypatch.setattr(worker, "list_supported_platforms", self.platforms)
         env = SimpleNamespace(
             version="0.0",
+            namespace="",
+            access=None,
             images=SimpleNamespace(platform=MACHINE),
             cache_dirs=self.cache_dirs,
             uploads=NoUploads(),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 from typing import Any, Final
@@ -19,9 +20,9 @@ HARMLESS: Final[FieldRule] = lambda _value, _field: ()  # noqa: E731 - a constan
 
 
 def apply_rules(
-    spec: Struct, rules: Mapping[str, FieldRule], prefix: str = ""
+    spec: object, rules: Mapping[str, FieldRule], prefix: str = ""
 ) -> list[Requirement]:
-    """Return the requirements of the fields that are set.
+    """Return the requirements of the fields that are set, in a Struct or a dataclass.
 
     Only administrators may set a field without a rule, so a new field is closed by default.
     """
@@ -44,7 +45,14 @@ def require_if(is_needed: object, field: str, entitlement: Entitlement | None) -
 
 
 @cache
-def _get_defaults(spec_type: type[Struct]) -> dict[str, object]:
+def _get_defaults(spec_type: type[Any]) -> dict[str, object]:
+    if not issubclass(spec_type, Struct):
+        return {
+            field.name: field.default_factory()
+            if callable(field.default_factory)
+            else field.default
+            for field in dataclasses.fields(spec_type)
+        }
     return {
         field.name: field.default if field.default_factory is NODEFAULT else field.default_factory()
         for field in fields(spec_type)

@@ -172,17 +172,18 @@ class FileBlobStore:
             self.path(digest).rename(trash_path)
         await finish_in_thread(_unlink, [trash_path, self.partial(digest)[0]])
 
-    def partial(self, digest: str) -> tuple[Path, int]:
+    def partial(self, digest: str, source: str = "") -> tuple[Path, int]:
         """Return the path and the current size of a partially downloaded blob."""
-        path = self._partial / self.path(digest).name
+        suffix = f".{hashlib.sha256(source.encode()).hexdigest()}" if source else ""
+        path = self._partial / (self.path(digest).name + suffix)
         try:
             return path, path.stat().st_size
         except FileNotFoundError:
             return path, 0
 
-    async def commit_partial(self, digest: str, size: int | None = None) -> int:
+    async def commit_partial(self, digest: str, size: int | None = None, source: str = "") -> int:
         """Turn a complete partial download into the blob; return its size."""
-        path, _ = self.partial(digest)
+        path, _ = self.partial(digest, source)
         try:
             actual_digest, actual_size = await asyncio.to_thread(
                 _hash_file, path, algorithm_of(digest)

@@ -22,6 +22,7 @@ from engine.builder.cache.core.usage import matches_filters
 from engine.builder.cache.prune import prune
 from engine.builder.cache.usage import list_cache_usage
 from engine.builder.env import BuildEnv
+from engine.builder.exporters.export import check_exports
 from engine.builder.plan.export_options import check_exporter
 from engine.builder.progress.events import CANCELED
 from process.tasks import run_to_completion
@@ -92,8 +93,10 @@ class ControlService:
             raise Unsupported("source policies are not supported")
         if getattr(request.Definition, "def"):
             raise Unsupported("LLB definitions are not supported: use the frontend dockerfile.v0")
-        for export in parse_exporters(request):
+        exports = parse_exporters(request)
+        for export in exports:
             check_exporter(export.kind, export.attributes)
+        check_exports(self._env, exports)
         if request.Frontend:
             # Clients from before 2022 send the whole request in this call, without LLBBridge.
             result = await self._solver.solve(

@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import importlib
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
 
 from api.access.control import CallCheck
+from api.access.request import AccessRequest
 from api.http.hijack import Duplex
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
@@ -21,6 +23,20 @@ TraceEncoder = Callable[[Sequence[ProgressEvent]], Iterable[bytes]]
 """Encodes progress events as serialized `StatusResponse` messages."""
 
 
+@dataclass(frozen=True, slots=True)
+class BuildPeer:
+    """The client of a connection.
+
+    user:      its name in grants; "" for local root, and without a policy.
+    check:     the access check of each call.
+    restrict:  returns the environment for a call that has passed the check.
+    """
+
+    user: str
+    check: CallCheck
+    restrict: Callable[[BuildEnv, AccessRequest | None], BuildEnv]
+
+
 class LazyBuildServer:
     """Creates the `BuildKitServer` on the first call, and forwards all calls to it."""
 
@@ -28,22 +44,22 @@ class LazyBuildServer:
         self._env = env
         self._instance: BuildKitServer | None = None
 
-    async def serve(self, client: Duplex, check: CallCheck) -> None:
+    async def serve(self, client: Duplex, peer: BuildPeer) -> None:
         """Serve gRPC calls on a client's connection, until either side closes it."""
-        await (await self._load_server()).serve(client, check)
+        await (await self._load_server()).serve(client, peer)
 
     async def serve_session(
-        self, client: Duplex, headers: Sequence[tuple[str, str]], check: CallCheck
+        self, client: Duplex, headers: Sequence[tuple[str, str]], peer: BuildPeer
     ) -> None:
         """Serve a session, through which builds get files and secrets, until it closes.
 
         `headers` are the HTTP request headers, with lowercase names; they carry the session ID.
         """
-        await (await self._load_server()).serve_session(client, headers, check)
+        await (await self._load_server()).serve_session(client, headers, peer)
 
-    async def get_client(self, session_id: str) -> BuildClient:
+    async def get_client(self, env: BuildEnv, user: str, session_id: str) -> BuildClient:
         """Implement `BuildSessions.get_client`."""
-        return await (await self._load_server()).get_client(session_id)
+        return await (await self._load_server()).get_client(env, user, session_id)
 
     async def get_trace_encoder(self) -> TraceEncoder:
         """Implement `BuildSessions.get_trace_encoder`."""

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
+from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
+from weakref import WeakValueDictionary
 
-from api.access.control import CallCheck
 from api.http.hijack import Duplex
 from engine.builder.build import release_result
 from engine.builder.buildkit.bridge_service import BridgeService
@@ -16,7 +19,7 @@ from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.history_content import HistoryContentService
 from engine.builder.buildkit.http2.call import Call, Headers
 from engine.builder.buildkit.http2.server import GrpcServer, Handler
-from engine.builder.buildkit.lazy_server import TraceEncoder
+from engine.builder.buildkit.lazy_server import BuildPeer, TraceEncoder
 from engine.builder.buildkit.progress import encode_trace
 from engine.builder.buildkit.sessions import SessionManager
 from engine.builder.buildkit.solver import BuildKitSolver
@@ -27,52 +30,75 @@ from engine.builder.env import BuildEnv
 SESSION_METHOD = "/moby.buildkit.v1.Control/Session"
 
 
+@dataclass(eq=False)
+class _UserState:
+    """The sessions of one user, and the user's builds by the namespace of their cache."""
+
+    sessions: SessionManager = field(default_factory=SessionManager)
+    builds: dict[str, BuildRegistry] = field(default_factory=dict)
+
+
 class BuildKitServer:
-    """Serves BuildKit's services and sessions, and implements `BuildSessions`."""
+    """Serves BuildKit's services and sessions, and implements `BuildSessions`.
+
+    Clients choose the IDs of their sessions and builds, so each user has separate ones.
+    """
 
     def __init__(self, env: BuildEnv) -> None:
-        self._cache_dirs = env.cache_dirs
-        self._sessions = SessionManager()
-        self._builds = BuildRegistry(partial(release_result, env))
-        solver = BuildKitSolver(env=env, builds=self._builds, sessions=self._sessions)
-        history = BuildHistory(env.history_dir)
-        self._handlers = {
-            **ControlService(env, solver, self._builds, history).handlers(),
-            **HistoryContentService(history).handlers(),
-            **BridgeService(env, solver, self._builds).handlers(),
-        }
+        self._env = env
+        self._users: WeakValueDictionary[str, _UserState] = WeakValueDictionary()
+        self._histories: dict[Path, BuildHistory] = {}
+        self.methods = [*self._create_handlers(env, _UserState()), SESSION_METHOD]
 
-    async def serve(self, client: Duplex, check: CallCheck) -> None:
+    async def serve(self, client: Duplex, peer: BuildPeer) -> None:
         """Serve gRPC calls on a client's connection, until either side closes it."""
-        handlers: dict[str, Handler] = {
-            **self._handlers,
-            SESSION_METHOD: partial(self._serve_tunneled_session, check),
-        }
-        checked: dict[str, Handler] = {
-            method: partial(_run_checked, check, method, handler)
-            for method, handler in handlers.items()
-        }
-        with self._builds.track_connection():
-            await GrpcServer(client, checked, to_trailers).serve()
+        state = self._users.setdefault(peer.user, _UserState())
+        tracked: set[BuildRegistry] = set()
 
-    async def get_client(self, session_id: str) -> BuildClient:
+        async def run(method: str, call: Call) -> None:
+            async with peer.check(method) as request:
+                if method == SESSION_METHOD:  # a session tunneled through this call
+                    await state.sessions.serve(SessionTunnel(call), call.headers, peer.check)
+                    return
+                env = peer.restrict(self._env, request)
+                if (builds := _ensure_builds(env, state)) not in tracked:
+                    tracked.add(builds)
+                    connection.enter_context(builds.track_connection())
+                await self._create_handlers(env, state)[method](call)
+
+        handlers: dict[str, Handler] = {method: partial(run, method) for method in self.methods}
+        with ExitStack() as connection:
+            await GrpcServer(client, handlers, to_trailers).serve()
+
+    async def get_client(self, env: BuildEnv, user: str, session_id: str) -> BuildClient:
         """Implement `BuildSessions.get_client`."""
-        session = await self._sessions.get(session_id)
-        return SessionClient(session=session, cache_dirs=self._cache_dirs)
+        state = self._users.setdefault(user, _UserState())
+        session = await state.sessions.get(session_id)
+        return SessionClient(session=session, cache_dirs=env.cache_dirs)
 
     async def get_trace_encoder(self) -> TraceEncoder:
         """Implement `BuildSessions.get_trace_encoder`."""
         return encode_trace
 
-    async def serve_session(self, client: Duplex, headers: Headers, check: CallCheck) -> None:
+    async def serve_session(self, client: Duplex, headers: Headers, peer: BuildPeer) -> None:
         """Serve a client's session until it closes."""
-        await self._sessions.serve(client, headers, check)
+        state = self._users.setdefault(peer.user, _UserState())
+        await state.sessions.serve(client, headers, peer.check)
 
-    async def _serve_tunneled_session(self, check: CallCheck, call: Call) -> None:
-        """Serve a session tunneled through this call, until the client closes it."""
-        await self._sessions.serve(SessionTunnel(call), call.headers, check)
+    def _create_handlers(self, env: BuildEnv, state: _UserState) -> dict[str, Handler]:
+        """Return the services for one call, whose environment has the caller's current rights."""
+        if env.history_dir not in self._histories:
+            self._histories[env.history_dir] = BuildHistory(env.history_dir)
+        history, builds = self._histories[env.history_dir], _ensure_builds(env, state)
+        solver = BuildKitSolver(env=env, builds=builds, sessions=state.sessions)
+        return {
+            **ControlService(env, solver, builds, history).handlers(),
+            **HistoryContentService(history).handlers(),
+            **BridgeService(env, solver, builds).handlers(),
+        }
 
 
-async def _run_checked(check: CallCheck, method: str, handler: Handler, call: Call) -> None:
-    async with check(method):
-        await handler(call)
+def _ensure_builds(env: BuildEnv, state: _UserState) -> BuildRegistry:
+    if env.namespace not in state.builds:
+        state.builds[env.namespace] = BuildRegistry(partial(release_result, env))
+    return state.builds[env.namespace]

@@ -14,7 +14,8 @@ from engine.builder.cache.core.usage import (
     plan_prune,
     sum_reclaimed_bytes,
 )
-from engine.builder.cache.usage import list_cache_usage
+from engine.builder.cache.partitions import list_caches
+from engine.builder.cache.usage import list_entries
 from engine.builder.env import BuildEnv
 from engine.images.release import release
 
@@ -28,7 +29,7 @@ async def prune(env: BuildEnv, rule: PruneRule) -> list[CacheUsage]:
     Errors:  InvalidArgument (an unknown filter), Internal.
     """
     check_filters(rule.filters)
-    pruned = await _prune(env, rule)
+    pruned = [entry for cache_env in list_caches(env) for entry in await _prune(cache_env, rule)]
     reclaimed = str(sum_reclaimed_bytes(pruned))
     env.events.publish("builder", "prune", "", {"reclaimed": reclaimed})
     return pruned
@@ -51,7 +52,7 @@ async def collect_garbage(env: BuildEnv) -> None:
 
 
 async def _prune(env: BuildEnv, rule: PruneRule, max_age_ns: int = 0) -> list[CacheUsage]:
-    entries = await list_cache_usage(env, max_age_ns)
+    entries = await list_entries(env, max_age_ns)
     now_ns = env.clock.now_ns()
     pruned = plan_prune(entries, rule, now_ns, (await env.snapshotter.disk_space()).free_bytes)
     await delete_records(env, [entry.id for entry in pruned if entry.kind == REGULAR])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import structlog
 
+from engine.builder.cache.partitions import list_caches
 from engine.builder.cache.prune import delete_records
 from engine.builder.cache.record import StepRecord
 from engine.builder.env import BuildEnv
@@ -12,13 +13,25 @@ from engine.images.record import LayerRecord
 log = structlog.get_logger(__name__)
 
 
+async def load_caches(env: BuildEnv) -> None:
+    """Read the layer records of all caches, which protects their layers. Errors: Internal."""
+    await env.cache.load()
+    if env.partitions is not None:
+        await env.partitions.load()
+
+
 async def restore_cache(env: BuildEnv) -> None:
     """Finish interrupted layer renames, and delete the records of missing layers.
 
-    Call it after `LayerCache.load` and after restoring images, which deletes incomplete layers.
+    Call it after `load_caches` and after restoring images, which deletes incomplete layers.
 
     Errors:  Internal.
     """
+    for cache_env in list_caches(env):
+        await _restore_one(cache_env)
+
+
+async def _restore_one(env: BuildEnv) -> None:
     snapshotter = env.images.snapshotter
     for record in env.cache.all():
         if record.chain_id:
@@ -37,7 +50,8 @@ async def restore_cache(env: BuildEnv) -> None:
 async def _finish_rename(env: BuildEnv, record: StepRecord) -> None:
     """Finish renaming a layer to its chain ID. The record is written before the rename."""
     images = env.images
-    if record.id != record.disk_name and images.snapshotter.has_layer(record.id):
+    was_renamed = record.id != record.disk_name and not record.is_imported
+    if was_renamed and images.snapshotter.has_layer(record.id):
         if images.snapshotter.has_layer(record.chain_id):
             await images.snapshotter.remove_layer(record.id)
         else:

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 from engine.builder.cache.core.usage import CACHE_MOUNT, LOCAL_SOURCE, CacheUsage
+from engine.builder.cache.partitions import list_caches
 from engine.builder.cache.record import LOCAL_COPY_PREFIX
 from engine.builder.env import BuildEnv
 
 
-async def list_cache_usage(env: BuildEnv, max_age_ns: int = 0) -> list[CacheUsage]:
-    """Return all cache entries: layers, cache directories and downloaded sources.
+async def list_cache_usage(env: BuildEnv) -> list[CacheUsage]:
+    """Return the entries of all caches that an environment covers."""
+    return [entry for cache_env in list_caches(env) for entry in await list_entries(cache_env)]
+
+
+async def list_entries(env: BuildEnv, max_age_ns: int = 0) -> list[CacheUsage]:
+    """Return the entries of one cache: layers, cache directories and downloaded sources.
 
     The sizes of cache directories may be up to `max_age_ns` old.
     """

@@ -18,7 +18,7 @@ from engine.builder.client import BuildClient, RegistryCredentials
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.export import export
+from engine.builder.exporters.export import check_exports, export
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, Export
 from engine.builder.sources.read_dockerfile import list_dockerfile_candidates, parse_in_thread
@@ -39,7 +39,8 @@ class ContextSource(Enum):
 class ClassicBuildSpec:
     """A build request, its exporters, and the progress format.
 
-    `build_id` lets the client cancel the build. `session` is the ID of a BuildKit session, or "".
+    `build_id` lets the client cancel the build. `session` is the ID of a BuildKit session, or "";
+    only the sessions of `user` count.
     `is_quiet` requests only the image ID. `wants_trace` requests progress in BuildKit's format.
     """
 
@@ -48,6 +49,7 @@ class ClassicBuildSpec:
     credentials: Mapping[str, RegistryCredentials] = field(default_factory=dict)
     build_id: str = ""
     session: str = ""
+    user: str = ""
     context_source: ContextSource = ContextSource.BODY
     is_quiet: bool = False
     wants_trace: bool = False
@@ -64,6 +66,9 @@ async def build_classic(
 
     Errors:  InvalidArgument (a malformed tar, no Dockerfile), and those of `build` and `export`.
     """
+    if env.access is not None:
+        env.access.check_options(spec.request.options)
+    check_exports(env, spec.exports)
     with env.active_builds.register(spec.build_id):
         async with _open_client(env, sessions, spec, chunks) as client:
             trace_encoder = await sessions.get_trace_encoder() if spec.wants_trace else None
@@ -89,7 +94,9 @@ async def _open_client(
 ) -> AsyncIterator[BuildClient]:
     """Receive the context and yield the client. Errors: InvalidArgument, NotFound (session)."""
     async with AsyncExitStack() as stack:
-        session_client = await sessions.get_client(spec.session) if spec.session else None
+        session_client = (
+            await sessions.get_client(env, spec.user, spec.session) if spec.session else None
+        )
         if session_client is not None and spec.context_source is ContextSource.SESSION:
             yield session_client
             return

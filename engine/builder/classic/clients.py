@@ -10,14 +10,15 @@ from typing import Protocol
 
 from engine.builder.buildkit.lazy_server import TraceEncoder
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
+from engine.builder.env import BuildEnv
 from registry.port import Registry
 
 
 class BuildSessions(Protocol):
     """Gives `POST /build` access to BuildKit sessions and BuildKit's progress format."""
 
-    async def get_client(self, session_id: str) -> BuildClient:
-        """Return a session's client, waiting briefly for a late session. Errors: NotFound."""
+    async def get_client(self, env: BuildEnv, user: str, session_id: str) -> BuildClient:
+        """Return the client of a user's session, waiting briefly for it. Errors: NotFound."""
 
     async def get_trace_encoder(self) -> TraceEncoder:
         """Return an encoder of build progress in BuildKit's format."""

@@ -142,4 +142,4 @@ def _resolve_network_mode(env: ContainersEnv, network: str, options: BuildOption
     is_allowed = options.allow_host_network and env.settings.current.builder.allows_host_network
     if network == "host" and not is_allowed:
         raise Forbidden("network.host is not allowed")
-    return "bridge" if network in {"", "default"} else network
+    return options.default_network if network in {"", "default"} else network

@@ -35,6 +35,7 @@ from engine.images.push import ManifestHook, push
 from engine.images.upload import PushTarget
 from registry.core.manifest import OCI_MANIFEST, OciPlatform
 
+_STORE_EXPORTERS = frozenset({"moby", "image"})
 _TITLES = {
     "moby": "image",
     "image": "image",
@@ -56,6 +57,7 @@ async def export(
 
     Errors:  InvalidArgument (names), Unsupported (an unknown exporter), Internal (disk).
     """
+    check_exports(env, exports)
     response: dict[str, str] = {}
     for exporter in exports:
         warnings = check_exporter(exporter.kind, exporter.attributes)
@@ -76,6 +78,17 @@ async def export(
     return response
 
 
+def check_exports(env: BuildEnv, exports: Sequence[Export]) -> None:
+    """Refuse the names and pushes that the user has no right to. Errors: PermissionDenied."""
+    if env.access is None:
+        return
+    for exporter in exports:
+        if exporter.kind in _STORE_EXPORTERS:  # the others send their result to the client
+            env.images.check_names(_parse_names(exporter))
+            if parse_bool_attribute(exporter.attributes, "push"):
+                env.access.check_push()
+
+
 async def _run_exporter(
     env: BuildEnv,
     result: BuildResult,
@@ -83,7 +96,7 @@ async def _run_exporter(
     client: BuildClient,
     status_lines: StatusLines,
 ) -> dict[str, str]:
-    if exporter.kind in {"moby", "image"}:
+    if exporter.kind in _STORE_EXPORTERS:
         return await _export_to_store(env, result, exporter, client, status_lines)
     if exporter.kind in {"docker", "oci"}:
         return await export_archive(

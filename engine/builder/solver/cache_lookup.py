@@ -100,7 +100,9 @@ async def _find_imported(job: BuildJob, query: CacheQuery) -> StepRecord | None:
         return None
     action = query.step.action
     parents = () if isinstance(action, CopyFiles) and action.is_link else query.parents
-    return await job.imported_cache.import_layer(query.keys[0], query.step.name, parents)
+    return await job.imported_cache.import_layer(
+        query.keys[0], query.step.name, parents, query.sources
+    )
 
 
 async def _digest_input(

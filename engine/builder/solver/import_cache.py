@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+from msgspec import structs
 
 from api.errors import InvalidArgument, NoSuchImage, SkepError, Unsupported
 from api.references import parse_normalized
@@ -32,6 +34,7 @@ from engine.core.images.chain import chain_id
 from engine.core.images.pull_plan import LayerPlan
 from engine.images.record import ImageRecord
 from engine.images.release import release
+from registry.core.digest import is_canonical
 from registry.core.manifest import Descriptor
 
 
@@ -58,15 +61,25 @@ class ImportedCache:
         """Read the cache manifests. A failure is reported as progress, and is not fatal."""
         await asyncio.gather(*(self._load(entry) for entry in entries))
 
-    async def import_layer(self, key: str, name: str, parents: Sequence[str]) -> StepRecord | None:
+    async def import_layer(
+        self, key: str, name: str, parents: Sequence[str], sources: Sequence[Sequence[str]]
+    ) -> StepRecord | None:
         """Fetch the layer with this cache key and add it to the local cache; None on a miss.
 
-        The layer is used only if it was built on the same parent layers.
+        The layer is used only if it was built on the same parent layers. `sources` are the layer
+        chains that the step reads.
         """
         imported = self._layers.get(key)
         parent_chain_ids = self._get_chain_ids(parents)
         if imported is None or list(parents) != imported.step.parents or parent_chain_ids is None:
             return None
+        if self._env.access is not None:
+            # A scope's record must not name the layers of others, which it could then read.
+            layer_id = imported.step.id
+            if not is_canonical(layer_id) or self._is_foreign_layer(layer_id):
+                return None
+            step = structs.replace(imported.step, sources=[list(chain) for chain in sources])
+            imported = replace(imported, step=step)
         title = f"importing layer of {name}"
         vertex = Vertex(id=compute_vertex_id(f"{title} {key}"), name=title)
         try:
@@ -74,6 +87,11 @@ class ImportedCache:
                 return await self._fetch(imported, parents, parent_chain_ids, vertex.id)
         except SkepError:
             return None  # the failure was reported, and the step can still be executed
+
+    def _is_foreign_layer(self, layer_id: str) -> bool:
+        return self._env.cache.get(layer_id) is None and self._images.snapshotter.has_layer(
+            layer_id
+        )
 
     async def _load(self, entry: CacheEntry) -> None:
         location = entry.attributes.get("ref") or entry.attributes.get("src") or entry.kind
@@ -164,7 +182,7 @@ class ImportedCache:
                 id=exported.id, name=exported.name, keys=exported.keys,
                 parents=list(parents), sources=exported.sources, size=layer.size,
                 created_ns=exported.created_ns, used_ns=now,
-                diff_id=layer.diff_id, chain_id=layer.chain_id,
+                diff_id=layer.diff_id, chain_id=layer.chain_id, is_imported=True,
             )  # fmt: skip
             self._env.cache.add(record)
         await release(images, [imported.blob.digest], [])

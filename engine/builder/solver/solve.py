@@ -93,7 +93,7 @@ async def _load_or_execute(state: _SolveState, step: BuildStep) -> LayerChain:
     else:
         with report_step(job.journal, job.env.clock.now_ns, vertex):
             record = await job.env.running_steps.run_once(
-                query.keys[0],
+                job.env.namespace + query.keys[0],
                 lambda output: execute_step(job, query, state.results, output),
                 _create_log_output(job, step),
             )

@@ -68,6 +68,7 @@ async def open_registry_store(
     images: ImagesEnv, client: BuildClient, reference: Reference
 ) -> RemoteBlobStore:
     """Return the store of a repository, with the client's credentials."""
+    await images.check_registry(reference.domain)
     return RemoteBlobStore(images, reference, await get_registry_auth(client, reference))
 
 

@@ -91,6 +91,8 @@ class SourceFetcher:
     async def _fetch_once(
         self, key: FetchedSource | str, fetch: Callable[[], Awaitable[SourceLease]], url: str
     ) -> FileTree:
+        if url and self._env.access is not None:
+            self._env.access.check_remote_source()
         async with self._locks.setdefault(key, asyncio.Lock()):
             if key not in self._leases:
                 self._leases[key] = await fetch()

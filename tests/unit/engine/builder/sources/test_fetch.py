@@ -37,7 +37,7 @@ class FetchHarness:
         self.journal = ProgressJournal()
         self.pins = FakePinnedPaths()
         env: Any = SimpleNamespace(
-            sources=self.provider, mounts=self, clock=FakeClock(), pins=self.pins
+            sources=self.provider, mounts=self, clock=FakeClock(), pins=self.pins, access=None
         )
         self.sources = SourceFetcher(env, self.client, self.journal)
 

@@ -1,0 +1,1 @@
+"""Limit builds to the scopes of their user: entitlements, and a build cache for each scope."""

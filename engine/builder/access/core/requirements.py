@@ -1,0 +1,78 @@
+"""List the entitlements that a build's options and steps need, by an allow-list of fields."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
+from api.access.rights import Requirement
+from api.types.access import Entitlement
+from engine.builder.cache.core.keys import list_inputs
+from engine.builder.plan.options import BuildOptions
+from engine.builder.plan.steps import BuildPlan, GitFiles, RemoteFile, RunCommand
+
+_HARMLESS_MOUNTS: Final = frozenset({"bind", "cache", "tmpfs", "secret", "ssh"})
+
+
+def _list_network_requirements(network: str, field: str) -> list[Requirement]:
+    return require_if(network == "host", f"{field}=host", Entitlement.HOST_NAMESPACES)
+
+
+LIMIT_RULES: Final[Mapping[str, FieldRule]] = {
+    **dict.fromkeys(
+        (
+            "shm_bytes", "memory_bytes", "memory_swap_bytes", "cpu_shares", "cpu_period_us",
+            "cpu_quota_us", "cpuset_cpus", "cpuset_mems",
+        ),
+        HARMLESS,
+    ),
+    "cgroup_parent": lambda *_: [Requirement("--cgroup-parent", Entitlement.NO_LIMITS)],
+    "ulimits": lambda *_: [Requirement("--ulimit", Entitlement.NO_LIMITS)],
+}  # fmt: skip
+
+OPTION_RULES: Final[Mapping[str, FieldRule]] = {
+    **dict.fromkeys(
+        (
+            "target", "build_args", "labels", "platforms", "no_cache", "pull", "add_hosts",
+            "hostname", "context_kind", "export_stages",
+            # These become images and sources of the plan, which are checked there.
+            "named_contexts", "sbom_generator",
+            # These only permit steps, and buildx allows the host's network in every build.
+            "allow_insecure", "allow_host_network",
+        ),
+        HARMLESS,
+    ),
+    "default_network": None,
+    "network": lambda network, _: _list_network_requirements(network, "--network"),
+    "limits": lambda limits, _: apply_rules(limits, LIMIT_RULES),
+}  # fmt: skip
+
+COMMAND_RULES: Final[Mapping[str, FieldRule]] = {
+    **dict.fromkeys(("arguments", "environment", "proxies", "directory", "user"), HARMLESS),
+    "mounts": lambda mounts, _: [
+        Requirement(f"RUN --mount=type={mount.kind}", None)
+        for mount in mounts
+        if mount.kind not in _HARMLESS_MOUNTS
+    ],
+    "network": lambda network, _: _list_network_requirements(network, "RUN --network"),
+    "is_privileged": lambda *_: [Requirement("RUN --security=insecure", Entitlement.PRIVILEGED)],
+}
+
+REMOTE_SOURCE: Final = Requirement(
+    "a build context or an ADD from an address", Entitlement.DAEMON_REQUESTS
+)
+
+
+def list_option_requirements(options: BuildOptions) -> list[Requirement]:
+    """Return the requirements of the options that apply to the whole build."""
+    return apply_rules(options, OPTION_RULES)
+
+
+def list_plan_requirements(plan: BuildPlan) -> Iterator[Requirement]:
+    """Yield the requirements of all steps, including the cached ones and those of ONBUILD."""
+    for step in plan.steps:
+        if isinstance(step.action, RunCommand):
+            yield from apply_rules(step.action, COMMAND_RULES)
+        if any(isinstance(part.source, RemoteFile | GitFiles) for part in list_inputs(step.action)):
+            yield REMOTE_SOURCE

@@ -1,0 +1,37 @@
+"""Derive the environment in which a restricted user's builds run."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from api.access.operation import Action
+from api.access.rights import MissingRight, Rights
+from engine.builder.access.limits import BuildAccess, NodeGuard
+from engine.builder.env import BuildEnv
+from engine.images.access.views import get_home, list_scopes, restrict_to_scopes
+
+
+def restrict_builds(env: BuildEnv, rights: Rights, verb: Action, guard: NodeGuard) -> BuildEnv:
+    """Return the environment for an operation on builds. Errors: MissingRight.
+
+    All operations of a user work on one cache and history: that of the scopes in which the user
+    may build or, failing that, look at builds.
+    """
+    verbs: tuple[Action, ...] = ("create", "inspect", verb)
+    candidates = [list_scopes(rights, candidate, "build") for candidate in verbs]
+    scope_names = next((names for names in candidates if names != frozenset()), frozenset[str]())
+    stacks = (
+        [""]
+        if scope_names is None
+        else [rights.scopes.by_name[name].stacks[0] for name in sorted(scope_names)]
+    )
+    if not stacks:
+        raise MissingRight(rights.user, verb, "build", "in any scope")
+    for stack in stacks:
+        rights.require(verb, "build", stack)
+    assert env.partitions is not None
+    return replace(
+        env.partitions.ensure(get_home(scope_names)),
+        images=restrict_to_scopes(env.images, rights, scope_names),
+        access=BuildAccess(rights, stacks, guard),
+    )

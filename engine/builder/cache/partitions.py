@@ -1,0 +1,85 @@
+"""The build caches of scopes, which share no step, cache mount, download or history.
+
+<data root>/build/scopes/<namespace>/   the directories of one partition
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from engine.ports.records import RecordChange, RecordKind, Records
+
+if TYPE_CHECKING:
+    from engine.builder.env import BuildEnv
+
+_KIND: Final = "scoped build cache"
+
+
+class CachePartitions:
+    """The environments of the namespaces that have built on this node."""
+
+    def __init__(self, root: Path, create: Callable[[str, Path], BuildEnv]) -> None:
+        """`create` returns the environment for a namespace and its directory."""
+        self._root = root
+        self._create = create
+        self._envs: dict[str, BuildEnv] = {}
+
+    async def load(self) -> None:
+        """Read the layer records of the partitions on disk."""
+        with suppress(FileNotFoundError):
+            namespaces = os.listdir(self._root)
+            for namespace in namespaces:
+                await self.ensure(namespace).cache.load()
+
+    def ensure(self, namespace: str) -> BuildEnv:
+        """Return a namespace's environment, creating it if necessary."""
+        if namespace not in self._envs:
+            self._envs[namespace] = self._create(namespace, self._root / namespace)
+        return self._envs[namespace]
+
+    def all(self) -> list[BuildEnv]:
+        """Return the environments of all partitions."""
+        return list(self._envs.values())
+
+
+def list_caches(env: BuildEnv) -> list[BuildEnv]:
+    """Return the caches that an environment covers: an administrator's covers all."""
+    return [env, *(env.partitions.all() if env.partitions else ())]
+
+
+class PartitionRecords:
+    """Implements `Records` for one namespace, under a kind that older releases do not read."""
+
+    def __init__(self, records: Records, namespace: str) -> None:
+        self._records = records
+        self._namespace = namespace
+
+    async def load(self, kind: RecordKind) -> dict[str, bytes]:
+        """Implement `Records.load`."""
+        prefix = self._get_prefix(kind)
+        documents = await self._records.load(_KIND)
+        return {
+            key.removeprefix(prefix): document
+            for key, document in documents.items()
+            if key.startswith(prefix)
+        }
+
+    async def apply(self, changes: Sequence[RecordChange]) -> None:
+        """Implement `Records.apply`."""
+        await self._records.apply(
+            [
+                RecordChange(_KIND, self._get_prefix(change.kind) + change.key, change.document)
+                for change in changes
+            ]
+        )
+
+    async def sync_files(self) -> None:
+        """Implement `Records.sync_files`."""
+        await self._records.sync_files()
+
+    def _get_prefix(self, kind: RecordKind) -> str:
+        return f"{self._namespace}/{kind}/"

@@ -1,0 +1,1 @@
+"""Limit image operations to the scopes of a user or a task."""

@@ -1,0 +1,141 @@
+"""The namespaces that a user or a task can see, and the names and registries that it may use."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final
+from urllib.parse import urlsplit
+
+from api.access.repositories import lists_registry, lists_repository
+from api.access.rights import Rights
+from api.access.scopes import ScopeIndex
+from api.errors import PermissionDenied
+from api.references import DEFAULT_DOMAIN, Reference
+from api.types.access import AccessScope, Entitlement
+from engine.core.images.namespaces import get_namespace, is_of_one_scope
+from registry.core.auth import is_local_host
+
+_LOOKUP_TIMEOUT_S: Final = 10
+
+
+@dataclass(frozen=True, kw_only=True)
+class ImageAccess:
+    """The limits of one request or task.
+
+    rights:       None for a task.
+    scope_names:  the scopes in which the operation is allowed; None for all.
+    home:         the namespace for new images and names that belong to no particular scope.
+    """
+
+    rights: Rights | None
+    scopes: ScopeIndex
+    scope_names: frozenset[str] | None
+    home: str
+
+    @property
+    def user(self) -> str:
+        """The subject of refusals."""
+        return "the task's scope" if self.rights is None else self.rights.user
+
+    @property
+    def stack(self) -> str:
+        """The owner of the operation's events: a stack of its scope, or "" if it has several."""
+        scopes = self._list_scopes() if len(self.scope_names or ()) == 1 else []
+        return scopes[0].stacks[0] if scopes else ""
+
+    def can_see(self, namespace: str) -> bool:
+        """Return whether the images and names of a namespace are visible."""
+        if namespace == self.home:
+            return True
+        if self.scope_names is None:
+            return is_of_one_scope(namespace)
+        return namespace in self._scope_namespaces
+
+    def has_stack(self, stack: str) -> bool:
+        """Return whether a stack is in one of the operation's scopes."""
+        scope = self.scopes.by_stack.get(stack)
+        return self.scope_names is None or (scope is not None and scope.Name in self.scope_names)
+
+    def choose_namespace(self, reference: Reference) -> str:
+        """Return the namespace of a new name: that of its repository's scope, if there is one."""
+        scope = self._find_scope(reference)
+        return self.home if scope is None else get_namespace([scope.Name])
+
+    def check_name(self, reference: Reference) -> None:
+        """Refuse a name that the user may not give to an image. Errors: PermissionDenied."""
+        assert self.rights is not None
+        if reference.digest:
+            raise PermissionDenied(
+                f"{self.user} cannot name an image {reference.familiar}: "
+                "only a pull or a push gives an image a repository's digest"
+            )
+        scope = self._find_scope(reference)
+        if scope is not None:
+            self.rights.require("create", "image", scope.stacks[0])
+        elif not self._is_entitled(Entitlement.ALL_IMAGES):
+            raise PermissionDenied(
+                f"{self.user} lacks the entitlement '{Entitlement.ALL_IMAGES}', which the image "
+                f"name {reference.familiar_name} needs: begin the name with a stack of the scope, "
+                "or have it added to the scope's Images"
+            )
+
+    async def check_registry(self, domain: str, insecure_registries: Collection[str]) -> None:
+        """Refuse a registry on the node itself, unless it is configured. Errors: PermissionDenied.
+
+        Other programs listen there too, and trust their clients because they are local.
+        """
+        if (
+            domain == DEFAULT_DOMAIN
+            or domain in insecure_registries
+            or self._is_entitled(Entitlement.DAEMON_REQUESTS)
+            or any(lists_registry(scope, domain) for scope in self._list_scopes())
+        ):
+            return
+        if await _is_local(domain):
+            raise PermissionDenied(
+                f"{self.user} lacks the entitlement '{Entitlement.DAEMON_REQUESTS}', which the "
+                f"registry {domain} needs: it has a local address, and is not in the scope's Images"
+            )
+
+    @cached_property
+    def _scope_namespaces(self) -> frozenset[str]:
+        return frozenset(get_namespace([name]) for name in self.scope_names or ())
+
+    def _list_scopes(self) -> list[AccessScope]:
+        names: Iterable[str] = self.scopes.by_name if self.scope_names is None else self.scope_names
+        return [self.scopes.by_name[name] for name in sorted(names)]
+
+    def _find_scope(self, reference: Reference) -> AccessScope | None:
+        """Return the operation's scope that reserves or lists a repository."""
+        if reference.domain == DEFAULT_DOMAIN:
+            stack = self.scopes.find_reserving_stack(reference.familiar_name)
+            if stack and self.has_stack(stack):
+                return self.scopes.by_stack[stack]
+        return next((s for s in self._list_scopes() if lists_repository(s, reference)), None)
+
+    def _is_entitled(self, entitlement: Entitlement) -> bool:
+        if self.rights is None:
+            return False
+        stacks = [""] if self.scope_names is None else [s.stacks[0] for s in self._list_scopes()]
+        return any(self.rights.is_entitled(entitlement, stack) for stack in stacks)
+
+
+async def _is_local(domain: str) -> bool:
+    """Return whether a registry has a loopback or link-local address, or its lookup hangs."""
+    try:
+        host = urlsplit(f"//{domain}").hostname or ""
+        if is_local_host(host):
+            return True
+        async with asyncio.timeout(_LOOKUP_TIMEOUT_S):
+            addresses = await asyncio.get_running_loop().getaddrinfo(
+                host, None, type=socket.SOCK_STREAM
+            )
+    except (TimeoutError, ValueError):
+        return True
+    except OSError:  # behind a proxy, the node need not know the name
+        return False
+    return any(is_local_host(str(address[0]).partition("%")[0]) for *_, address in addresses)

@@ -1,0 +1,175 @@
+"""A view of the image store, in which the images and names of other scopes do not exist."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from api.references import parse_normalized
+from engine.core.images.namespaces import add_namespace, split_namespace
+from engine.images.access.limits import ImageAccess
+from engine.images.catalog import ImageCatalog
+from engine.images.record import ImageRecord, IndexRecord, LayerRecord
+from engine.images.store import ImageStore
+
+
+@dataclass(frozen=True, slots=True)
+class _Projection:
+    """The visible part of the store, and the stored form of each visible name."""
+
+    catalog: ImageCatalog
+    stored_names: dict[str, str]
+
+
+class ScopedImageStore(ImageStore):
+    """Shows the shared images, with the namespaces of an `ImageAccess` laid over their names.
+
+    Writes change only those namespaces. Layers, blobs and holds are those of the whole store.
+    `is_used` tells whether a container of others uses an image. Without `shows_shared`, the view
+    has only the images and names that the user may remove.
+    """
+
+    def __init__(
+        self,
+        store: ImageStore,
+        access: ImageAccess,
+        is_used: Callable[[str], bool],
+        *,
+        shows_shared: bool = True,
+    ) -> None:
+        vars(self).update(vars(store))
+        self.view_cache = {}
+        self._store = store
+        self._access = access
+        self._is_used = is_used
+        self._shows_shared = shows_shared
+
+    @property
+    def catalog(self) -> ImageCatalog:
+        """The visible images and names."""
+        return self._get_projection().catalog
+
+    def list_reusable(self, repository: str) -> list[ImageRecord]:
+        """Return the visible images, and those that others pulled from a repository or pushed."""
+        store = self._store
+        image_ids = set(self.catalog.images)
+        for name, image_id in store.by_reference().items():
+            if "@" in name and split_namespace(name)[1].startswith(f"{repository}@"):
+                index = store.indexes.get(name)
+                image_ids.update(index.images if index else [image_id])
+        return [image for image in store.all() if image.id in image_ids]
+
+    def layer_records(self) -> list[LayerRecord]:
+        """Return the layers of the visible images."""
+        chains = {chain for image in self.all() for chain in image.chain_ids}
+        return [layer for layer in self._store.layer_records() if layer.chain_id in chains]
+
+    def digests_in_use(self) -> set[str]:
+        """Return the blobs that any image or index uses, visible or not."""
+        return self._store.digests_in_use()
+
+    def chains_in_use(self) -> set[str]:
+        """Return the layers that any image uses, visible or not."""
+        return self._store.chains_in_use()
+
+    async def put(
+        self,
+        image: ImageRecord,
+        layers: Iterable[LayerRecord],
+        references: Sequence[str],
+        index: IndexRecord | None = None,
+        owners: Collection[str] | None = None,
+    ) -> None:
+        """Write an image and its names into the user's namespaces, whatever `owners` says."""
+        namespaces = {
+            name: self._access.choose_namespace(parse_normalized(name)) for name in references
+        }
+        names = [add_namespace(namespace, name) for name, namespace in namespaces.items()]
+        if (existing := self._store.find(image.id)) is not None:
+            # Others may use the image, so it keeps its manifest and its blobs.
+            self.indexes.gc_candidates.update({*image.blobs} - {*existing.blobs})
+            image = replace(existing, tagged_ns=max(image.tagged_ns, existing.tagged_ns))
+        owners = {*namespaces.values()} or {self._access.home}
+        await self._store.put(image, layers, names, index, owners)
+
+    async def share(self, image_id: str) -> None:
+        """Do nothing: only administrators share images."""
+
+    async def untag(self, references: Sequence[str]) -> None:
+        """Delete names of the user's namespaces; all others are ignored."""
+        stored_names = self._get_projection().stored_names
+        names = (stored_names.get(name, "") for name in references)
+        await self._store.untag([name for name in names if self._is_own(name)])
+
+    async def drop(self, image_id: str, chain_ids: Sequence[str]) -> None:
+        """Remove an image from the user's namespaces, and delete it if nobody else has it."""
+        store = self._store
+        owners, names = store.owners.get(image_id), store.references(image_id)
+        own_namespaces = [*filter(self._access.can_see, owners)]
+        own_names = [*filter(self._is_own, names)]
+        if (
+            not own_namespaces
+            or len(own_namespaces) < len(owners)
+            or len(own_names) < len(names)
+            or store.indexes.find_index_references(image_id)
+            or self._is_used(image_id)
+        ):
+            await store.untag(own_names)
+            await store.disown(image_id, own_namespaces)
+            return
+        used = {chain for other in store.all() if other.id != image_id for chain in other.chain_ids}
+        await store.drop(image_id, [chain for chain in chain_ids if chain not in used])
+
+    def _may_abbreviate(self, image_id: str) -> bool:
+        return True
+
+    def _is_own(self, stored_name: str) -> bool:
+        namespace, _ = split_namespace(stored_name)
+        return bool(namespace) and self._access.can_see(namespace)
+
+    def _get_projection(self) -> _Projection:
+        cache = self._store.view_cache
+        key = "scope", self._access.home, self._access.scope_names, self._shows_shared
+        if key not in cache:
+            cache[key] = self._project()
+        projection: _Projection = cache[key]
+        return projection
+
+    def _project(self) -> _Projection:
+        source, catalog = self._store.catalog, ImageCatalog()
+        catalog.images = {
+            image_id: image for image_id, image in source.images.items() if self._has(image_id)
+        }
+        stored_names = self._select_names()
+        for name, stored_name in stored_names.items():
+            image_id = source.references[stored_name]
+            catalog.images[image_id] = source.images[image_id]
+            catalog.set_reference(name, image_id)
+            index = source.indexes.get(stored_name)
+            if index is not None and all(map(self._is_visible, index.images)):
+                catalog.indexes.put(name, index)
+        catalog.indexes.gc_candidates = source.indexes.gc_candidates
+        return _Projection(catalog, stored_names)
+
+    def _select_names(self) -> dict[str, str]:
+        """Map names to their stored forms. Home overrides a scope, which overrides shared names."""
+        candidates = []
+        for stored_name, image_id in self._store.by_reference().items():
+            namespace, name = split_namespace(stored_name)
+            is_shown = self._access.can_see(namespace) if namespace else self._shows_shared
+            if is_shown and self._is_visible(image_id):
+                candidates.append((namespace == self._access.home, namespace, name, stored_name))
+        return {name: stored_name for _, _, name, stored_name in sorted(candidates)}
+
+    def _has(self, image_id: str) -> bool:
+        """Return whether the view has an image even without a name."""
+        is_listed = self._shows_shared or self._store.owners.is_private(image_id)
+        return is_listed and self._is_visible(image_id)
+
+    def _is_visible(self, image_id: str) -> bool:
+        owners = self._store.owners
+        return not owners.is_private(image_id) or any(
+            map(self._access.can_see, owners.get(image_id))
+        )

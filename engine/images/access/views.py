@@ -1,0 +1,99 @@
+"""Derive the environment in which image operations run for a user, a container or a task."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from api.access.operation import Action, Resource
+from api.access.rights import Rights
+from api.access.scopes import ScopeIndex
+from api.errors import NoSuchImage, PermissionDenied
+from api.types.access import Entitlement
+from engine.core.images.namespaces import CLUSTER_NAMESPACE, get_namespace
+from engine.images.access.limits import ImageAccess
+from engine.images.access.store import ScopedImageStore
+from engine.images.env import ContainerImageRef, ImagesEnv
+
+
+def list_scopes(rights: Rights, verb: Action, kind: Resource) -> frozenset[str] | None:
+    """Return the names of the scopes in which a user has a right; None for the whole cluster."""
+    if rights.allows(verb, kind, ""):
+        return None
+    return frozenset(
+        name for name, permissions in rights.by_scope.items() if (verb, kind) in permissions.rights
+    )
+
+
+def get_home(scope_names: frozenset[str] | None) -> str:
+    """Return the namespace of the users with exactly these scopes; None is the whole cluster."""
+    return CLUSTER_NAMESPACE if scope_names is None else get_namespace(scope_names)
+
+
+def restrict_images(
+    env: ImagesEnv, rights: Rights, verb: Action, kind: Resource = "image"
+) -> ImagesEnv:
+    """Return the environment for a user's operation, which needs a verb on a kind."""
+    return restrict_to_scopes(
+        env, rights, list_scopes(rights, verb, kind), shows_shared=verb != "delete"
+    )
+
+
+def restrict_to_scopes(
+    env: ImagesEnv, rights: Rights, scope_names: frozenset[str] | None, *, shows_shared: bool = True
+) -> ImagesEnv:
+    """Return the environment for a user's operation in some scopes; None is the whole cluster."""
+    # The home must not depend on the verb, or a user could not list what the user has pulled.
+    created_in = list_scopes(rights, "create", "image")
+    has_home = scope_names is None or (created_in is not None and created_in <= scope_names)
+    home = get_home(created_in if has_home and created_in != frozenset() else scope_names)
+    access = ImageAccess(rights=rights, scopes=rights.scopes, scope_names=scope_names, home=home)
+    if scope_names is None and rights.is_entitled(Entitlement.ALL_IMAGES, ""):
+        return replace(env, access=access)
+    return _apply(env, access, shows_shared=shows_shared)
+
+
+def restrict_to_container(env: ImagesEnv, rights: Rights, stack: str) -> ImagesEnv:
+    """Return the images that a user may run in a stack: the user's own, and its scope's."""
+    images = restrict_images(env, rights, "create")
+    if images.store is env.store:
+        return images
+    assert images.access is not None
+    scope = rights.get_scope(stack)
+    scope_names = frozenset([scope.Name] if scope else [])
+    return _apply(env, replace(images.access, scope_names=scope_names))
+
+
+def restrict_to_task(env: ImagesEnv, scopes: ScopeIndex, stack: str) -> ImagesEnv:
+    """Return the images of a stack's tasks. A stack that is in no scope has no limits."""
+    scope = scopes.by_stack.get(stack)
+    if scope is None:
+        return env
+    scope_names = frozenset([scope.Name])
+    home = get_home(scope_names)
+    return _apply(env, ImageAccess(rights=None, scopes=scopes, scope_names=scope_names, home=home))
+
+
+def check_removable(env: ImagesEnv, rights: Rights, ref: str) -> None:
+    """Refuse to remove a shared image or name. Errors: PermissionDenied, NoSuchImage."""
+    try:
+        restrict_images(env, rights, "delete").store.resolve(ref)
+    except NoSuchImage:
+        restrict_to_scopes(env, rights, list_scopes(rights, "delete", "image")).store.resolve(ref)
+        raise PermissionDenied(
+            f"{rights.user} lacks the entitlement '{Entitlement.ALL_IMAGES}' in the whole cluster, "
+            f"which removing the shared image {ref} needs"
+        ) from None
+
+
+def _apply(env: ImagesEnv, access: ImageAccess, *, shows_shared: bool = True) -> ImagesEnv:
+    def list_image_refs() -> list[ContainerImageRef]:
+        return [ref for ref in env.container_image_refs() if access.has_stack(ref.stack)]
+
+    def is_used(image_id: str) -> bool:
+        return any(
+            ref.image_id == image_id and not access.has_stack(ref.stack)
+            for ref in env.container_image_refs()
+        )
+
+    store = ScopedImageStore(env.store, access, is_used, shows_shared=shows_shared)
+    return replace(env, store=store, access=access, container_image_refs=list_image_refs)

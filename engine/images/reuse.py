@@ -1,0 +1,47 @@
+"""Reuse stored blobs and layers for a scope only if it may have their content.
+
+Manifests and archives merely claim digests. If a claim sufficed, a digest would give a scope the
+layers of another, or let it store a different blob for a layer that others use.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Iterator
+
+from api.errors import Internal, InvalidArgument
+from api.references import Reference
+from engine.images.env import ImagesEnv
+from engine.images.record import ImageRecord
+
+
+def may_reuse_blob(env: ImagesEnv, source: Reference, digest: str, diff_id: str = "") -> bool:
+    """Return whether a stored blob can replace a download; with `diff_id`, also its check."""
+    if env.access is not None and not any(
+        digest == stored_digest and diff_id in {"", stored_diff_id}
+        for image in env.store.list_reusable(source.name)
+        for stored_digest, stored_diff_id in _list_layers(image)
+    ):
+        return False
+    return env.blobs.has(digest)
+
+
+async def verify_diff_id(env: ImagesEnv, digest: str, diff_id: str) -> None:
+    """Check a scope's blob for a layer that is already unpacked. Errors: InvalidArgument."""
+    if env.access is None or digest == diff_id:
+        return
+    if any((digest, diff_id) in _list_layers(image) for image in env.store.all()):
+        return
+    hasher = hashlib.sha256()
+    try:
+        async for chunk in env.blobs.uncompressed_chunks(digest):
+            await asyncio.to_thread(hasher.update, chunk)
+    except Internal as error:
+        raise InvalidArgument(error.message) from error
+    if f"sha256:{hasher.hexdigest()}" != diff_id:
+        raise InvalidArgument(f"the layer {digest} does not have the diff id {diff_id}")
+
+
+def _list_layers(image: ImageRecord) -> Iterator[tuple[str, str]]:
+    return zip(image.layer_digests, image.diff_ids, strict=True)
