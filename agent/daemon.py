@@ -109,6 +109,7 @@ async def _serve(
     swarm = swarm_wiring.prepare(config)
     engine = await start(live_settings, swarm.view)
     await swarm.access.load(engine.records)
+    engine.containers.scopes.set_source(swarm.access)
     enforcer = PolicyEnforcer(swarm.access, partial(_find_owner, engine))
     swarm.access.on_change.append(enforcer.end_revoked_streams)
     app = Api(AccessControl(enforcer))

@@ -1,4 +1,4 @@
-"""Provide the disk usage of each object type for `docker system df`."""
+"""Count objects for `docker info`, and measure them for `docker system df`."""
 
 from __future__ import annotations
 
@@ -10,9 +10,11 @@ from engine.builder.cache.usage import list_cache_usage as build_usage
 from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
 from engine.containers.list import list_containers
+from engine.core.containers.container_state import Status
+from engine.core.owners import Stacks
 from engine.images.layer_sizes import sum_layer_sizes
 from engine.images.list import list_images
-from engine.system.env import DiskUsage, UsageKind, Version
+from engine.system.env import DiskUsage, ObjectCounts, UsageKind, Version
 from engine.system.totals import sum_build_cache, sum_containers, sum_images, sum_volumes
 from engine.volumes.usage import usage as volume_usage
 from process.times import to_api_time
@@ -30,9 +32,7 @@ def create_usage_providers(
         return sum_images(rows, *sum_layer_sizes(env.images))
 
     async def containers(version: Version) -> DiskUsage:
-        include_health = version >= _HEALTH_IN_LIST_SINCE
-        rows = await list_containers(env, include_stopped=True, size=True, health=include_health)
-        return sum_containers(rows)
+        return await measure_containers(env, version)
 
     async def volumes(_: Version) -> DiskUsage:
         return sum_volumes(await volume_usage(env.volumes))
@@ -46,6 +46,28 @@ def create_usage_providers(
         "volume": volumes,
         "build-cache": build_cache,
     }
+
+
+async def measure_containers(
+    env: ContainersEnv, version: Version, stacks: Stacks = None
+) -> DiskUsage:
+    """Return the containers with the sizes of their writable layers."""
+    health = version >= _HEALTH_IN_LIST_SINCE
+    rows = await list_containers(env, include_stopped=True, size=True, health=health, stacks=stacks)
+    return sum_containers(rows)
+
+
+def count_objects(env: ContainersEnv, stacks: Stacks = None) -> ObjectCounts:
+    """Count the containers by state, and the images."""
+    statuses = [record.state.status for record in env.store.select(stacks)]
+    running = sum(status in {Status.RUNNING, Status.RESTARTING} for status in statuses)
+    paused = statuses.count(Status.PAUSED)
+    return ObjectCounts(
+        running=running,
+        paused=paused,
+        stopped=len(statuses) - running - paused,
+        images=len(env.images.store.all()),
+    )
 
 
 def _to_build_cache(entry: CacheUsage) -> BuildCache:

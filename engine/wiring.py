@@ -49,7 +49,6 @@ from engine.containers.live import LiveContainers
 from engine.containers.restore import restore as restore_containers
 from engine.containers.restore import shutdown as shut_down_containers
 from engine.containers.store import ContainerStore
-from engine.core.containers.container_state import Status
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.images.release import release_unused_layers
@@ -86,9 +85,9 @@ from engine.routes import (
     exec as execs,
 )
 from engine.settings import LiveSettings, container_root_ids
-from engine.system.env import ObjectCounts, SystemEnv
+from engine.system.env import SystemEnv
 from engine.trust.enforcer import TrustEnforcer
-from engine.usages import create_usage_providers
+from engine.usages import count_objects, create_usage_providers
 from engine.volumes.env import VolumesEnv
 from engine.volumes.restore import restore as restore_volumes
 from engine.volumes.store import VolumeStore
@@ -203,7 +202,7 @@ async def _create_engine(
         clock=clock,
         host=host,
         version=installed_version(),
-        counts=lambda: _count_objects(containers_env),
+        counts=lambda: count_objects(containers_env),
         usages=create_usage_providers(containers_env, build_env),
         cluster=cluster,
     )
@@ -371,16 +370,4 @@ def _create_containers_env(
         stats=KernelStatsFiles(),
         archiver=ChrootArchiver(rootfs),
         trust=TrustEnforcer(images, records),
-    )
-
-
-def _count_objects(env: ContainersEnv) -> ObjectCounts:
-    statuses = [record.state.status for record in env.store.all()]
-    running = sum(status in {Status.RUNNING, Status.RESTARTING} for status in statuses)
-    paused = statuses.count(Status.PAUSED)
-    return ObjectCounts(
-        running=running,
-        paused=paused,
-        stopped=len(statuses) - running - paused,
-        images=len(env.images.store.all()),
     )

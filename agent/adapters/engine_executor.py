@@ -24,6 +24,7 @@ from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.containers import ContainerCreateRequest
 from engine.containers.api_socket import remount_limited_socket
 from engine.containers.create import create
+from engine.containers.create import Admission
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.remove import remove
@@ -107,7 +108,14 @@ class EngineExecutor:
         request = await _with_host_addresses(container.request)
         async with self._start_semaphore:
             response = await create(
-                self._env, request, container.name, file_mounts, secret_env=secret_env, is_task=True
+                self._env,
+                request,
+                container.name,
+                file_mounts,
+                secret_env=secret_env,
+                is_task=True,
+                owner=container.owner,
+                admission=self._get_admission(),
             )
         return response.Id
 
@@ -225,6 +233,13 @@ class EngineExecutor:
         with suppress(NoSuchContainer):
             await remove(self._env, container_id, force=True, volumes=True)
         self._overlay.preallocated.discard(container_id)
+
+    def _get_admission(self) -> Admission | None:
+        if (scopes := self._env.scopes.get_index()) is None:
+            return None
+        from engine.access.admission import TaskAdmission  # noqa: PLC0415 - off in most clusters
+
+        return TaskAdmission(self._env, scopes)
 
     async def _pull_or_refresh(self, reference: str, auth: str) -> None:
         try:

@@ -26,6 +26,7 @@ from api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, 
 from api.types.gateway import PORT_LABEL
 from api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkingConfig
 from api.types.resources import GenericResource, ResourceRequirements
+from api.types.stacks import NAMESPACE_LABEL
 from api.types.tasks import READY_PORT_LABEL
 
 LABEL_PREFIX = "com.docker.swarm."
@@ -47,10 +48,11 @@ class TemplateNodeInfo:
 
 @dataclass(frozen=True, slots=True)
 class TaskContainer:
-    """The name and request for a container."""
+    """The name, request and owning stack of a container."""
 
     name: str
     request: ContainerCreateRequest
+    owner: str = ""
 
 
 def build_task_container(
@@ -88,7 +90,8 @@ def build_task_container(
         HostConfig=host_config,
         NetworkingConfig=_build_networking_config(task, networks),
     )
-    return TaskContainer(task_name(task), request)
+    owner = task.Owner or task.ServiceLabels.get(NAMESPACE_LABEL, "")  # older managers send none
+    return TaskContainer(task_name(task), request, owner)
 
 
 def expand_container_spec(task: AssignedTask, node: TemplateNodeInfo) -> ContainerSpec:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from contextlib import suppress
 from typing import Annotated
 
@@ -20,12 +21,14 @@ from agent.swarm.networks import (
 from api.errors import NotFound
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.openapi import describe
+from api.http.principals import get_principal
 from api.http.query import Form, Query
 from api.types.networks import Network, NetworkCreateRequest
 from api.versions import get_api_version
 from engine.containers.in_use import networks_in_use
 from engine.overlay.doctor import diagnose
 from engine.routes.envs import Containers
+from engine.routes.guards import get_network_guard
 
 router = APIRouter()
 
@@ -37,6 +40,8 @@ _STATUS_SINCE = 1, 52
 async def _from_app(request: Request) -> NodeNetworksEnv:
     env: NodeNetworksEnv = request.app.state.node_networks
     await env.wait_for_status()
+    if guard := get_network_guard(request):
+        return dataclasses.replace(env, guard=guard, principal=get_principal(request.scope))
     return env
 
 

@@ -9,8 +9,8 @@ import msgspec
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, ResponseStream
 from api.errors import Internal
 
-# Called with type, action, id and attributes.
-Publish = Callable[[str, str, str, Mapping[str, str]], None]
+# Called with type, action, id, attributes and owner.
+Publish = Callable[[str, str, str, Mapping[str, str], str], None]
 
 
 class _ClusterEvent(msgspec.Struct):
@@ -18,6 +18,7 @@ class _ClusterEvent(msgspec.Struct):
     Action: str
     ID: str
     Attributes: dict[str, str]
+    Owner: str = ""
 
 
 async def follow_events(manager: LocalManagerClient, publish: Publish) -> None:
@@ -28,7 +29,7 @@ async def follow_events(manager: LocalManagerClient, publish: Publish) -> None:
         async for line in _iter_lines(response):
             if line:
                 event = msgspec.json.decode(line, type=_ClusterEvent)
-                publish(event.Type, event.Action, event.ID, event.Attributes)
+                publish(event.Type, event.Action, event.ID, event.Attributes, event.Owner)
 
 
 async def _iter_lines(response: ResponseStream) -> AsyncIterator[bytes]:

@@ -6,9 +6,10 @@ Swarm-scoped networks are managed through the local manager, and so only on a ma
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import quote
 
 import msgspec
@@ -17,8 +18,10 @@ from msgspec.structs import replace
 
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error, is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
+from api.access.principal import Principal
 from api.errors import Forbidden, NoSuchNetwork, SkepError
 from api.filters import Filters, passes_label_filters
+from api.http.principals import build_principal_headers
 from api.labels import check_network_labels
 from api.node_networks import PREDEFINED_NETWORK_IDS
 from api.types.networks import (
@@ -37,6 +40,9 @@ from engine.networks.prune import prune
 from engine.networks.record import LOCAL, SWARM, NetworkRecord
 from engine.networks.remove import remove
 from engine.overlay.env import OverlayEnv
+
+if TYPE_CHECKING:
+    from engine.access.networks import NetworkGuard
 
 T = TypeVar("T")
 
@@ -66,7 +72,8 @@ class ScopeDowngrade(Forbidden):
 class NodeNetworksEnv:
     """The dependencies of network operations: the engine, and the local manager's API.
 
-    `status` is reliable only after `wait_for_status` returns.
+    `status` is reliable only after `wait_for_status` returns. For a restricted user, `guard` checks
+    the node's networks, and the manager checks the cluster's for `principal`.
     """
 
     engine: NetworksEnv
@@ -74,11 +81,17 @@ class NodeNetworksEnv:
     status: Callable[[], SwarmStatus]
     wait_for_status: Callable[[], Awaitable[None]]
     manager: LocalManagerClient
+    guard: NetworkGuard | None = None
+    principal: Principal | None = None
 
 
 async def list_node_networks(env: NodeNetworksEnv, filters: Filters) -> list[Network]:
     """Return the local and swarm-scoped networks that match the filters. Errors: InvalidFilter."""
     local_networks = await list_networks(env.engine, filters)
+    if guard := env.guard:
+        local_networks = [
+            network for network in local_networks if guard.may_read(network.Id, "list")
+        ]
     if not is_control_available(env.status()):
         return local_networks
     swarm_networks = await _call_manager(env, "GET", "/networks", response_type=_NETWORK_LIST)
@@ -110,11 +123,11 @@ async def inspect_node_network(
     if local_record is not None and (
         scope in {"", LOCAL} or local_record.name in PREDEFINED_NETWORK_IDS
     ):
-        return await inspect(env.engine, local_record.id)
+        return await _inspect_on_node(env, local_record.id)
     if scope == LOCAL:
         raise NoSuchNetwork(ref)
     if not is_control_available(env.status()):
-        network = await inspect(env.engine, ref)
+        network = await _inspect_on_node(env, ref)
         if network.Scope != SWARM:
             raise NoSuchNetwork(ref)
         return network
@@ -127,7 +140,8 @@ async def inspect_node_network(
         raise NoSuchNetwork(ref) from error
     record = env.engine.store.find(cluster_network.Id)
     containers = (await inspect(env.engine, record.id)).Containers if record else {}
-    return replace(cluster_network, Containers={} if containers is UNSET else containers)
+    network = replace(cluster_network, Containers={} if containers is UNSET else containers)
+    return env.guard.hide_other_containers(network) if env.guard else network
 
 
 async def create_node_network(
@@ -139,10 +153,11 @@ async def create_node_network(
              ScopeDowngrade; NetworkExists, even if a network of the other scope has the name.
     """
     if request.ConfigOnly or (request.Driver != _OVERLAY and request.Scope != SWARM):
-        if await _has_swarm_network(env, request.Name):
+        owner = env.guard.choose_owner(request) if env.guard else ""
+        if await _has_swarm_network(dataclasses.replace(env, principal=None), request.Name):
             raise NetworkExists(request.Name)
         warning = check_network_labels(request)
-        created = await create(env.engine, request)
+        created = await create(env.engine, request, owner)
         return replace(created, Warning="; ".join(filter(None, (created.Warning, warning))))
     if request.Scope == LOCAL:
         raise ScopeDowngrade
@@ -161,6 +176,8 @@ async def remove_node_network(env: NodeNetworksEnv, ref: str) -> None:
     """Remove a local or swarm-scoped network. Errors: as for creating a network."""
     local_record = _find_local(env, ref)
     if local_record is not None:
+        if env.guard:
+            env.guard.check_removal(local_record)
         await remove(env.engine, local_record.id)
         return
     if not is_control_available(env.status()):
@@ -177,7 +194,8 @@ async def prune_node_networks(
 
     Errors:  InvalidFilter, InvalidArgument (until), Internal.
     """
-    removed = (await prune(env.engine, filters, in_use)).NetworksDeleted or []
+    stacks = env.guard.rights.get_stacks("delete", "network") if env.guard else None
+    removed = (await prune(env.engine, filters, in_use, stacks)).NetworksDeleted or []
     if is_control_available(env.status()) and not filters.get("until", ()):
         for network in await _call_manager(env, "GET", "/networks", response_type=_NETWORK_LIST):
             if network.Ingress or not passes_label_filters(network.Labels, filters):
@@ -188,6 +206,14 @@ async def prune_node_networks(
                 continue
             removed = [*removed, network.Name]
     return NetworkPruneResponse(removed or None)
+
+
+async def _inspect_on_node(env: NodeNetworksEnv, ref: str) -> Network:
+    network = await inspect(env.engine, ref)
+    if env.guard is None:
+        return network
+    env.guard.check_inspect(network)
+    return env.guard.hide_other_containers(network)
 
 
 async def _has_swarm_network(env: NodeNetworksEnv, name: str) -> bool:
@@ -230,11 +256,11 @@ async def _call_manager(
     response_type: Any = None,
 ) -> Any:
     body = msgspec.json.encode(payload) if payload is not None else b""
-    headers = [(b"content-type", b"application/json"), (b"content-length", b"%d" % len(body))]
+    headers = [] if env.principal is None else build_principal_headers(env.principal)
+    if body:
+        headers += [(b"content-type", b"application/json"), (b"content-length", b"%d" % len(body))]
     target = f"/v{format_version(CURRENT)}{path}".encode()
-    response = await fetch(
-        env.manager, ManagerRequest(method.encode(), target, headers if body else (), body)
-    )
+    response = await fetch(env.manager, ManagerRequest(method.encode(), target, headers, body))
     if response.status >= _FIRST_ERROR_STATUS:
         raise ManagerHttpError(response.status, _parse_error_message(response.body))
     return (

@@ -6,6 +6,7 @@ import secrets
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from itertools import filterfalse
+from typing import Protocol
 
 import structlog
 from msgspec import convert, to_builtins
@@ -35,6 +36,7 @@ from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.merge import command_line, merge
 from engine.core.containers.names import check_name, random_name
 from engine.core.images.platform import format_platform, matches_platform, parse_platform
+from engine.core.owners import find_labelled_stack
 from engine.core.runtime.bind_defaults import (
     check_data_root_propagation,
     with_data_root_propagation,
@@ -65,6 +67,18 @@ _RUNTIME_BY_SHIM = {"io.containerd.runc.v2": "runc"}
 _MAX_NAME_ATTEMPTS = 64
 
 
+class Admission(Protocol):
+    """Applies the access policy to a new container; see `engine.access.admission`."""
+
+    def adjust(self, record: ContainerRecord) -> ContainerRecord:
+        """Return the record as the policy wants it."""
+        ...
+
+    def check(self, record: ContainerRecord) -> None:
+        """Return if the policy allows the container. Errors: PermissionDenied."""
+        ...
+
+
 async def create(
     env: ContainersEnv,
     request: ContainerCreateRequest,
@@ -75,6 +89,8 @@ async def create(
     secret_env: Mapping[str, str] | None = None,
     is_task: bool = False,
     shallow_read_only: bool = False,
+    owner: str | None = None,
+    admission: Admission | None = None,
 ) -> ContainerCreateResponse:
     """Create a container atomically.
 
@@ -83,6 +99,7 @@ async def create(
     An image for another platform causes a warning, unless `platform` requests that platform.
     With `shallow_read_only`, submounts of read-only binds stay writable.
     `is_task` marks a service's container; see `redirect_docker_socket`.
+    `owner` is the stack of the container and its new volumes; by default, the request's label.
 
     The record is persisted first and the writable layer is created last. A record without a layer
     is therefore an interrupted create, which the daemon rolls back at its next startup.
@@ -113,6 +130,13 @@ async def create(
             is_task=is_task,
             shallow_read_only=shallow_read_only,
         )
+        record = replace(
+            record, owner=find_labelled_stack(request.Labels) if owner is None else owner
+        )
+        if admission is not None:
+            record = admission.adjust(record)
+            admission.check(record)
+        warnings += await _prepare_bind_sources(env, record.mounts)
         trust_warnings += await _check_image_mounts(env, record.mounts)
         record = replace(
             record,
@@ -120,6 +144,8 @@ async def create(
             secret_env=dict(secret_env or {}),
         )
         await _create_resources(env, record, rollback)
+        if admission is not None:
+            admission.check(record)  # another request may have created a volume meanwhile
         env.store.set(record)
         rollback.pop_all()
     publish_event(env, record, "create")
@@ -173,7 +199,7 @@ async def _build_record(
         env, config, host_config, is_task=is_task, shallow_read_only=shallow_read_only
     )
     mounts, socket_warnings = await redirect_docker_socket(env, mounts, is_task=is_task)
-    warnings += [*socket_warnings, *await _prepare_bind_sources(env, mounts)]
+    warnings += socket_warnings
     host_config = _resolve_namespace_modes(env, host_config)
     check_links(env, host_config)
     endpoints = resolve_endpoints(env, requested_config, host_config, request.NetworkingConfig)
@@ -235,7 +261,7 @@ async def _create_resources(
     await env.store.write(record)
     for mount in record.mounts:
         if mount.volume:
-            await _create_volume(env, record.id, mount, rollback)
+            await _create_volume(env, record, mount, rollback)
     rollback.push_async_callback(env.images.snapshotter.remove, record.id)
     await env.images.snapshotter.prepare(record.id, record.chain_ids)
     mounted_layers = [chain_id for mount in record.mounts for chain_id in mount.chain_ids]
@@ -244,7 +270,7 @@ async def _create_resources(
 
 
 async def _create_volume(
-    env: ContainersEnv, container_id: str, mount: MountRecord, rollback: AsyncExitStack
+    env: ContainersEnv, record: ContainerRecord, mount: MountRecord, rollback: AsyncExitStack
 ) -> None:
     labels = dict(mount.volume_labels or {})
     if mount.anonymous:
@@ -256,11 +282,12 @@ async def _create_volume(
         driver=mount.driver,
         options=mount.volume_options,
         labels=labels or None,
+        owner=record.stack,
     )
     if is_new:
         rollback.push_async_callback(_roll_back_volume, env, mount.volume)
-    acquire(env.volumes, mount.volume, container_id)
-    rollback.callback(release, env.volumes, mount.volume, container_id)
+    acquire(env.volumes, mount.volume, record.id)
+    rollback.callback(release, env.volumes, mount.volume, record.id)
 
 
 async def _roll_back_volume(env: ContainersEnv, name: str) -> None:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from engine.containers.live import LiveContainers
+from engine.containers.scopes import NodeScopes
 from engine.containers.store import ContainerStore
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
@@ -50,3 +51,4 @@ class ContainersEnv:
     stats: StatsFiles
     archiver: Archiver
     trust: TrustEnforcer
+    scopes: NodeScopes = field(default_factory=NodeScopes)

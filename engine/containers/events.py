@@ -12,4 +12,4 @@ def publish_event(
     """Publish an event with the attributes of all container events: labels, image and name."""
     labels = record.config.Labels or {}
     all_attributes = {**labels, "image": record.image_ref, "name": record.name, **attributes}
-    env.events.publish("container", action, record.id, all_attributes)
+    env.events.publish("container", action, record.id, all_attributes, owner=record.stack)

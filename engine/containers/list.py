@@ -35,9 +35,9 @@ from engine.core.containers.container_state import Status
 from engine.core.containers.links import parse_links
 from engine.core.containers.status_text import status_text
 from engine.core.images.namespaces import split_namespace
+from engine.core.owners import Stacks
 
 _SECOND_NS = 1_000_000_000
-_TASK_LABEL = "com.docker.swarm.task"
 
 
 async def list_containers(
@@ -48,6 +48,7 @@ async def list_containers(
     size: bool = False,
     filters: ContainerFilters | None = None,
     health: bool = True,
+    stacks: Stacks = None,
 ) -> list[ContainerSummary]:
     """Return container summaries, newest first.
 
@@ -59,14 +60,14 @@ async def list_containers(
     filters = filters or {}
     check_list_filters(filters)
     selects_stopped = include_stopped or limit > 0 or includes_stopped(filters)
-    records = _select_records(env, filters, include_stopped=selects_stopped)
+    records = _select_records(env, filters, stacks, include_stopped=selects_stopped)
     if limit > 0:
         records = heapq.nlargest(limit, records, key=_created_ns)
     else:
         records = sorted(records, key=_created_ns, reverse=True)
     now_ns = env.clock.now_ns()
     rows = [_build_row(env, record, now_ns, health=health) for record in records]
-    if link_names := _link_names(env):
+    if link_names := _link_names(env, stacks):
         rows = [replace(row, Names=[*row.Names, *link_names.get(row.Id, ())]) for row in rows]
     if size:
         rows = [await _with_size(env, *pair) for pair in zip(rows, records, strict=True)]
@@ -83,10 +84,10 @@ def without_annotations(rows: list[ContainerSummary]) -> list[ContainerSummary]:
     ]
 
 
-def _link_names(env: ContainersEnv) -> dict[str, list[str]]:
+def _link_names(env: ContainersEnv, stacks: Stacks) -> dict[str, list[str]]:
     """Map container ids to the additional names that links give them, such as "/web/db"."""
     by_id: dict[str, list[str]] = {}
-    for owner in env.store.all():
+    for owner in env.store.select(stacks):
         for target, alias in parse_links(owner.host_config):
             with suppress(SkepError):  # the target may have been removed
                 names = by_id.setdefault(env.store.resolve(target).id, [])
@@ -115,9 +116,9 @@ def _build_row(
 
 
 def _select_records(
-    env: ContainersEnv, filters: ContainerFilters, *, include_stopped: bool
+    env: ContainersEnv, filters: ContainerFilters, stacks: Stacks, *, include_stopped: bool
 ) -> list[ContainerRecord]:
-    records = env.store.all()
+    records = env.store.select(stacks)
     if not include_stopped:
         records = [record for record in records if record.state.is_running]
     if not any(filters.values()):
@@ -167,7 +168,7 @@ def filter_attributes(env: ContainersEnv, record: ContainerRecord) -> FilterAttr
         volumes=volumes,
         exposed={f"{port.PrivatePort}/{port.Type}" for port in ports},
         published={f"{port.PublicPort}/{port.Type}" for port in ports if port.PublicPort},
-        is_task=_TASK_LABEL in (record.config.Labels or {}),
+        is_task=record.is_task,
     )
 
 

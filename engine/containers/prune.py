@@ -13,6 +13,7 @@ from engine.containers.remove import remove
 from engine.core.containers.container_filters import (
     check_prune_filters,
 )
+from engine.core.owners import Stacks
 from engine.core.timestamps import parse_until
 
 
@@ -24,7 +25,7 @@ class ContainerPruneResponse(Struct, frozen=True):
 
 
 async def prune(
-    env: ContainersEnv, filters: Mapping[str, Collection[str]] | None = None
+    env: ContainersEnv, filters: Mapping[str, Collection[str]] | None = None, stacks: Stacks = None
 ) -> ContainerPruneResponse:
     """Remove the stopped containers that match the `label`, `label!` and `until` filters.
 
@@ -38,7 +39,7 @@ async def prune(
     )
     removed_ids: list[str] = []
     reclaimed_bytes = 0
-    for record in env.store.all():
+    for record in env.store.select(stacks):
         labels = record.config.Labels or {}
         if (
             record.state.is_running

@@ -19,6 +19,9 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     `endpoints` equals `requested_endpoints`. `restart_count` counts restarts by policy. `health` is
     None without a health check, and is written to disk when its status changes. `secret_env` maps
     the name of each secret variable to the host file with its value.
+
+    `owner` is the container's stack; None in the record of a release without owners. The networks
+    of a container with `is_confined` are checked at each start: see `confinement`.
     """
 
     id: str
@@ -45,3 +48,15 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     runtime: str = ""
     health: HealthState | None = None
     secret_env: dict[str, str] = field(default_factory=dict)
+    owner: str | None = None
+    is_confined: bool = False
+
+    @property
+    def stack(self) -> str:
+        """The stack that owns the container; "" if there is none."""
+        return self.owner or ""
+
+    @property
+    def is_task(self) -> bool:
+        """Whether the container belongs to a service's task."""
+        return "com.docker.swarm.task" in (self.config.Labels or {})

@@ -29,6 +29,7 @@ from engine.containers.supervise import (
 from engine.containers.teardown import teardown
 from engine.core.containers.container_state import Status
 from engine.core.containers.restart import should_restart_at_boot
+from engine.core.owners import find_labelled_stack
 from engine.networks.restore import restore as restore_networks
 from engine.ports.runtime import MonitoredProcess, MonitorExit
 from engine.settings import RuntimeBinary
@@ -48,6 +49,7 @@ async def restore(env: ContainersEnv) -> None:
     Call it after images and volumes are restored, before requests are served.
     """
     await env.store.load()
+    _fill_in_owners(env)
     await _undo_interrupted_creations(env)
     _acquire_volumes(env)
     adopted = _adopt_monitors(env)
@@ -73,6 +75,14 @@ async def shutdown(env: ContainersEnv) -> None:
     await env.live.drain("erase:", _CLEANUP_TIMEOUT_S)
     await env.live.drain("teardown:", _CLEANUP_TIMEOUT_S)
     await env.live.cancel_all()
+
+
+def _fill_in_owners(env: ContainersEnv) -> None:
+    """Give an older release's containers the stack in their labels, unless their image set that."""
+    for record in env.store.all():
+        if record.owner is None and (image := env.images.store.find(record.image_id)):
+            labels = (record.config.Labels or {}).items() - (image.config.Labels or {}).items()
+            env.store.set(replace(record, owner=find_labelled_stack(dict(labels))))
 
 
 async def _stop(env: ContainersEnv, record: ContainerRecord, timeout_s: int) -> None:

@@ -45,7 +45,7 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
         container_id=record.id,
         container_name=record.name,
         hostname=record.config.Hostname,
-        endpoints=endpoints,
+        endpoints=await _confine(env, record, endpoints) if record.is_confined else endpoints,
         port_bindings=record.host_config.PortBindings or {},
         exposed=frozenset(
             port if "/" in port else f"{port}/tcp" for port in record.config.ExposedPorts or {}
@@ -67,6 +67,14 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
         if skipped_endpoints
         else sandbox
     )
+
+
+async def _confine(
+    env: ContainersEnv, record: ContainerRecord, endpoints: Mapping[str, EndpointSettings]
+) -> Mapping[str, EndpointSettings]:
+    from engine.containers import confinement  # noqa: PLC0415 - off in most clusters
+
+    return await confinement.resolve_networks(env, record, endpoints)
 
 
 def _endpoints_to_create(

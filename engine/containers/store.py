@@ -8,6 +8,7 @@ from api.errors import AmbiguousPrefix, Conflict, NoSuchContainer
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status
 from engine.core.containers.links import parse_links, split_link_name
+from engine.core.owners import Stacks
 from engine.ports.records import RecordChange, Records
 
 
@@ -31,6 +32,7 @@ class ContainerStore:
         self._records = records
         self._by_id: dict[str, ContainerRecord] = {}
         self._names: dict[str, str] = {}
+        self._ids_by_stack: dict[str, set[str]] = {}
         self.generation = 0
 
     async def load(self) -> None:
@@ -40,7 +42,7 @@ class ContainerStore:
         records = [msgspec.json.decode(document, type=ContainerRecord) for document in documents]
         # If two records have the same name, the older was being removed, so the newer gets it.
         for record in sorted(records, key=lambda record: record.created_ns):
-            self._by_id[record.id] = record
+            self.set(record)
             # A container that is being removed has already released its name.
             if record.state.status is not Status.REMOVING:
                 self._names[record.name] = record.id
@@ -48,6 +50,12 @@ class ContainerStore:
     def all(self) -> list[ContainerRecord]:
         """Return all containers, in no particular order."""
         return list(self._by_id.values())
+
+    def select(self, stacks: Stacks) -> list[ContainerRecord]:
+        """Return the containers of some stacks, in no particular order."""
+        if stacks is None:
+            return self.all()
+        return [self._by_id[key] for stack in stacks for key in self._ids_by_stack.get(stack, ())]
 
     def find(self, container_id: str) -> ContainerRecord | None:
         """Return a container by its full id, None if there is none."""
@@ -107,6 +115,8 @@ class ContainerStore:
         """Update a container in memory only; `save` persists it."""
         self.generation += 1
         self._by_id[record.id] = record
+        if record.stack:  # once a container has a stack, it keeps that
+            self._ids_by_stack.setdefault(record.stack, set()).add(record.id)
 
     async def save(self, container_id: str) -> None:
         """Persist a container's current record, unless the container has been removed."""
@@ -130,6 +140,10 @@ class ContainerStore:
         record = self._by_id.pop(container_id, None)
         if record is not None:
             self.release_name(record.name, container_id)
+            stack_ids = self._ids_by_stack.get(record.stack, set())
+            stack_ids.discard(container_id)
+            if not stack_ids:
+                self._ids_by_stack.pop(record.stack, None)
 
     async def drop(self, container_id: str) -> None:
         """Delete a container's record. Idempotent."""

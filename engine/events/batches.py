@@ -9,14 +9,19 @@ from contextlib import closing, suppress
 import msgspec
 
 from api.types.cluster_events import KEEPALIVE_S, ContainerEventBatch
-from engine.events.bus import EventBus
+from engine.events.bus import EventBus, EventCheck
 from process.clock import Clock
 
 _BATCH_DELAY_S = 0.02
 
 
 async def stream_batches(
-    bus: EventBus, clock: Clock, after_ns: int, *, include_execs: bool
+    bus: EventBus,
+    clock: Clock,
+    after_ns: int,
+    *,
+    include_execs: bool,
+    check: EventCheck | None = None,
 ) -> AsyncIterator[bytes]:
     """Yield batches as JSON lines: the history after `after_ns` at once, and then new events.
 
@@ -24,9 +29,9 @@ async def stream_batches(
     """
     keepalive_due_s = clock.now_s()
     while True:
-        batch = read_batch(bus, after_ns, include_execs=include_execs)
+        batch = read_batch(bus, after_ns, include_execs=include_execs, check=check)
         after_ns = batch.Until
-        with closing(bus.subscribe()) as subscription:
+        with closing(bus.subscribe(check)) as subscription:
             if not (batch.Events or batch.LostUntil or clock.now_s() >= keepalive_due_s):
                 with suppress(TimeoutError):
                     async with asyncio.timeout(keepalive_due_s - clock.now_s()):
@@ -37,11 +42,13 @@ async def stream_batches(
         await clock.sleep(_BATCH_DELAY_S)
 
 
-def read_batch(bus: EventBus, after_ns: int, *, include_execs: bool) -> ContainerEventBatch:
+def read_batch(
+    bus: EventBus, after_ns: int, *, include_execs: bool, check: EventCheck | None = None
+) -> ContainerEventBatch:
     """Return the container events from the history that are later than `after_ns`."""
     events = [
         event
-        for event in bus.history(after_ns + 1, None)
+        for event in bus.history(after_ns + 1, None, check)
         if event.Type == "container" and (include_execs or not event.Action.startswith("exec_"))
     ]
     lost_until_ns = bus.history_start_ns if bus.history_start_ns > after_ns else 0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 import structlog
 
@@ -16,6 +16,10 @@ log = structlog.get_logger(__name__)
 _MAX_HISTORY_EVENTS = 2048
 _SUBSCRIBER_BACKLOG = 4096
 _SECOND_NS = 1_000_000_000
+
+
+EventCheck = Callable[[str, str], bool]
+"""Decides by an event's type and its object's owner whether a reader may see it."""
 
 
 class EventSubscription:
@@ -65,8 +69,8 @@ class EventBus:
         backlog: int = _SUBSCRIBER_BACKLOG,
     ) -> None:
         self._clock = clock
-        self._history: deque[EventMessage] = deque(maxlen=history)
-        self._subscriptions: dict[EventSubscription, None] = {}
+        self._history: deque[tuple[EventMessage, str]] = deque(maxlen=history)
+        self._subscriptions: dict[EventSubscription, EventCheck | None] = {}
         self._max_backlog = backlog
         self._last_ns = 0
         self.history_start_ns = clock.now_ns() - 1
@@ -92,6 +96,7 @@ class EventBus:
         action: str,
         actor_id: str,
         attributes: Mapping[str, str],
+        owner: str = "",
         scope: str = "local",
     ) -> None:
         """Publish an event to all subscribers; never blocks, never raises.
@@ -109,27 +114,32 @@ class EventBus:
             timeNano=self._last_ns,
         )
         if self._history and len(self._history) == self._history.maxlen:
-            self.history_start_ns = self._history[0].timeNano
-        self._history.append(message)
+            self.history_start_ns = self._history[0][0].timeNano
+        self._history.append((message, owner))
         for subscription in [
-            candidate for candidate in self._subscriptions if not candidate.offer(message)
+            candidate
+            for candidate, check in self._subscriptions.items()
+            if (check is None or check(kind, owner)) and not candidate.offer(message)
         ]:
             log.warning("events.listener_dropped", backlog=self._max_backlog)
             self.unsubscribe(subscription)
 
-    def history(self, since_ns: int | None, until_ns: int | None) -> list[EventMessage]:
+    def history(
+        self, since_ns: int | None, until_ns: int | None, check: EventCheck | None = None
+    ) -> list[EventMessage]:
         """Return the retained events from `since_ns` to `until_ns`, inclusive, oldest first."""
         return [
             message
-            for message in self._history
+            for message, owner in self._history
             if (since_ns is None or message.timeNano >= since_ns)
             and (until_ns is None or message.timeNano <= until_ns)
+            and (check is None or check(message.Type, owner))
         ]
 
-    def subscribe(self) -> EventSubscription:
+    def subscribe(self, check: EventCheck | None = None) -> EventSubscription:
         """Return a subscription to all events published after this call."""
         subscription = EventSubscription(self, self._max_backlog)
-        self._subscriptions[subscription] = None
+        self._subscriptions[subscription] = check
         return subscription
 
     def unsubscribe(self, subscription: EventSubscription) -> None:

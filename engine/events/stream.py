@@ -11,7 +11,7 @@ import msgspec
 from api.errors import InvalidArgument
 from api.types.events import EventMessage
 from engine.core.event_filters import EventFilters, compile_filters
-from engine.events.bus import EventBus, EventSubscription
+from engine.events.bus import EventBus, EventCheck, EventSubscription
 from process.clock import Clock
 
 _ENCODER = msgspec.json.Encoder()
@@ -26,6 +26,7 @@ class EventQuery:
     `legacy` adds the `status`, `id` and `from` fields of API versions before 1.52.
     `is_json_seq` prefixes each line with a record separator (JSON text sequences, RFC 7464).
     `hide_image_create` omits the image `create` events, which API 1.46 added.
+    `check` omits the events that the client may not see.
     """
 
     since_ns: int | None = None
@@ -34,6 +35,7 @@ class EventQuery:
     legacy: bool = False
     is_json_seq: bool = False
     hide_image_create: bool = False
+    check: EventCheck | None = None
 
 
 class EventStream:
@@ -54,8 +56,8 @@ class EventStream:
         self._matches = compile_filters(query.filters)
         self._history: list[EventMessage] = []
         if query.since_ns is not None:
-            self._history = bus.history(query.since_ns, query.until_ns)
-        self._subscription = bus.subscribe()
+            self._history = bus.history(query.since_ns, query.until_ns, query.check)
+        self._subscription = bus.subscribe(query.check)
 
     def __aiter__(self) -> EventStream:
         return self

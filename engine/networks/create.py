@@ -31,7 +31,9 @@ class ReservedNetworkName(Forbidden):
         super().__init__(f"operation is not permitted on predefined {name} network")
 
 
-async def create(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCreateResponse:
+async def create(
+    env: NetworksEnv, request: NetworkCreateRequest, owner: str = ""
+) -> NetworkCreateResponse:
     """Create a network with its record, interfaces and firewall rules; roll back on failure.
 
     Errors:  InvalidArgument, NetworkExists, ReservedNetworkName, NoSuchNetworkDriver,
@@ -46,6 +48,7 @@ async def create(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCrea
             record = build_config_only_record(env, request)
         else:
             record = await _build_record(env, merge_config_from(env, request))
+        record = replace(record, owner=owner)
         driver = env.drivers.for_network(record)
         undo.push_async_callback(env.store.drop, record)
         await env.store.put(record)
@@ -54,7 +57,8 @@ async def create(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCrea
         if prepared != record:
             await env.store.put(prepared)
         undo.pop_all()
-    env.events.publish("network", "create", record.id, {"name": record.name, "type": record.driver})
+    attributes = {"name": record.name, "type": record.driver}
+    env.events.publish("network", "create", record.id, attributes, owner=record.stack)
     unknown_options = (
         [] if request.ConfigOnly else find_unknown_options(record.driver, record.options)
     )

@@ -14,8 +14,8 @@ def publish_event(
     if container_id == GATEWAY_SANDBOX:
         return
     network = env.store.find(endpoint.network_id)
-    name, driver = endpoint.network_name, "bridge"
+    name, driver, owner = endpoint.network_name, "bridge", ""
     if network is not None:
-        name, driver = network.name, network.driver
+        name, driver, owner = network.name, network.driver, network.stack
     attributes = {"container": container_id, "name": name, "type": driver}
-    env.events.publish("network", action, endpoint.network_id, attributes)
+    env.events.publish("network", action, endpoint.network_id, attributes, owner=owner)

@@ -8,6 +8,7 @@ from api.types.networks import IPAM, EndpointSettings, PortBinding
 from engine.core.networks.bindings import PortRequest
 from engine.core.networks.firewall import PortMapping
 from engine.core.overlay.overlay import VxlanTunnel
+from engine.core.owners import find_labelled_stack
 
 LOCAL, SWARM = "local", "swarm"
 
@@ -82,6 +83,12 @@ class NetworkRecord(Struct, frozen=True, kw_only=True):
     configuration: IPAM | None = None
     config_from: str = ""
     overlay: OverlayRecord | None = None
+    owner: str = ""
+
+    @property
+    def stack(self) -> str:
+        """The stack that owns the network; "" if there is none."""
+        return self.owner or find_labelled_stack(self.labels)
 
     @property
     def scope(self) -> str:

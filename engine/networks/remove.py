@@ -41,9 +41,8 @@ async def remove(env: NetworksEnv, ref: str) -> None:
         if env.store.sandboxes_on(record.id):
             raise NetworkInUse(record.name, record.id)
         await _delete(env, record)
-    env.events.publish(
-        "network", "destroy", record.id, {"name": record.name, "type": record.driver}
-    )
+    attributes = {"name": record.name, "type": record.driver}
+    env.events.publish("network", "destroy", record.id, attributes, owner=record.stack)
 
 
 async def _delete(env: NetworksEnv, record: NetworkRecord) -> None:

@@ -50,6 +50,7 @@ def build_overlay_record(network: ClusterNetwork, node_address: str) -> NetworkR
         ),
         options={**options, ENCRYPTED: ""} if is_encrypted else dict(options),
         labels=dict(spec.Labels),
+        owner=network.Owner,
         overlay=OverlayRecord(
             tunnels=[
                 VxlanTunnel(config.Subnet, vni) for config, vni in zip(configs, vnis, strict=True)

@@ -40,6 +40,7 @@ from engine.core.containers.create_versions import (
     upgrade_request,
 )
 from engine.routes.envs import Containers
+from engine.routes.guards import get_guard, get_stacks
 
 router = APIRouter()
 
@@ -63,6 +64,7 @@ async def list_all(request: Request, query: Query, env: Containers) -> Response:
         size=query.boolean("size"),
         filters=query.filters(),
         health=get_api_version(request) >= _HEALTH_IN_LIST_SINCE,
+        stacks=get_stacks(request, "list", "container"),
     )
     if get_api_version(request) < _ANNOTATIONS_IN_LIST_SINCE:
         rows = without_annotations(rows)
@@ -82,20 +84,24 @@ async def create_container(
     # Label problems are only warnings: the same Compose file may also be deployed as a stack.
     labels = spec.Labels or {}
     warnings = [*warnings, *check_labels(labels, LabelScope.CONTAINER, [labels])]
+    guard = get_guard(request)
     response = await create(
         env,
         spec,
         query.text("name"),
         platform=query.text("platform") if version >= PLATFORM_SINCE else "",
         shallow_read_only=version < RECURSIVE_READ_ONLY_SINCE,
+        owner=guard.choose_owner(spec, query.text("name")) if guard else None,
+        admission=guard.admission if guard else None,
     )
     return JsonResponse(replace(response, Warnings=[*response.Warnings, *warnings]), status=201)
 
 
 @router.post("/containers/prune", response_model=None)
-async def prune_containers(query: Form, env: Containers) -> Response:
+async def prune_containers(request: Request, query: Form, env: Containers) -> Response:
     """Remove all stopped containers."""
-    response: ContainerPruneResponse = await prune(env, query.filters())
+    stacks = get_stacks(request, "delete", "container")
+    response: ContainerPruneResponse = await prune(env, query.filters(), stacks)
     return JsonResponse(response)
 
 
@@ -103,6 +109,8 @@ async def prune_containers(query: Form, env: Containers) -> Response:
 async def inspect_container(ref: str, request: Request, query: Query, env: Containers) -> Response:
     """Inspect a container. Returns 404 if it does not exist."""
     response = await inspect(env, ref, size=query.boolean("size"))
+    if guard := get_guard(request):
+        response = guard.redact(response)
     version = effective_version(get_api_version(request), request.headers.get("user-agent", ""))
     if version < _LEGACY_CONFIG_REMOVED_IN:
         response = with_legacy_config(env, response)
@@ -121,6 +129,8 @@ async def start_container(ref: str, request: Request, query: Query, env: Contain
         )
     if query.text("checkpoint"):
         raise InvalidArgument("checkpoints are not supported: start the container without one")
+    if guard := get_guard(request):
+        guard.check_start(ref)
     await start(env, ref)
     return EmptyResponse()
 
@@ -135,6 +145,8 @@ async def stop_container(ref: str, request: Request, query: Form, env: Container
 @router.post("/containers/{ref:path}/restart", response_model=None)
 async def restart_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Restart a container. Returns 404 if it does not exist."""
+    if guard := get_guard(request):
+        guard.check_start(ref)
     await restart(env, ref, timeout_s=_parse_timeout(query), signal=_parse_signal(request, query))
     return EmptyResponse()
 
@@ -161,8 +173,10 @@ async def unpause_container(ref: str, env: Containers) -> Response:
 
 
 @router.post("/containers/{ref:path}/rename", response_model=None)
-async def rename_container(ref: str, query: Form, env: Containers) -> Response:
+async def rename_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Rename a container. Returns 404, or 409 if the name is in use."""
+    if guard := get_guard(request):
+        guard.check_rename(ref, query.text("name"))
     await rename(env, ref, query.text("name"))
     return EmptyResponse()
 

@@ -20,6 +20,7 @@ from engine.containers.stats import stats_once, stats_stream
 from engine.containers.update import update
 from engine.core.containers.update import without_ignored_fields
 from engine.routes.envs import Containers
+from engine.routes.guards import get_guard
 
 router = APIRouter()
 
@@ -48,6 +49,8 @@ async def update_container(
     update_request: Annotated[ContainerUpdateRequest, body(ContainerUpdateRequest, optional=True)],
 ) -> Response:
     """Update resource limits and the restart policy. Returns 400, 404, or 409 (being removed)."""
+    if guard := get_guard(request):
+        guard.check_update(ref, update_request)
     warnings = await update(
         env, ref, without_ignored_fields(update_request, get_api_version(request))
     )

@@ -20,6 +20,7 @@ from engine.containers.exec_resize import exec_resize
 from engine.containers.exec_start import exec_start
 from engine.routes.containers_io import parse_terminal_size
 from engine.routes.envs import Containers
+from engine.routes.guards import get_guard
 
 router = APIRouter()
 
@@ -33,6 +34,8 @@ StartBody = Annotated[ExecStartRequest, body(ExecStartRequest, optional=True)]
 async def create_exec(http: Request, ref: str, request: CreateBody, env: Containers) -> Response:
     """Create an exec. Returns 400 (no command) or 409 (container paused or not running)."""
     request, _ = without_newer_fields(request, get_api_version(http), _FIELDS_ADDED_IN)
+    if guard := get_guard(http):
+        guard.check_exec(ref, request)
     return JsonResponse(ExecCreateResponse(Id=await exec_create(env, ref, request)), status=201)
 
 
@@ -40,6 +43,8 @@ async def create_exec(http: Request, ref: str, request: CreateBody, env: Contain
 async def start_exec(http: Request, exec_id: str, request: StartBody, env: Containers) -> Response:
     """Start an exec, detached or attached to this connection. Returns 409 if already started."""
     request, _ = without_newer_fields(request, get_api_version(http), _FIELDS_ADDED_IN)
+    if guard := get_guard(http):
+        guard.check_exec_start(exec_id)
     session = await exec_start(env, exec_id, request)
     if session is None:
         return EmptyResponse(200)

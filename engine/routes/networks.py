@@ -4,34 +4,41 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Request
 
 from api.http.bodies import EmptyResponse, body
 from api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
 from engine.containers.connect import connect
 from engine.containers.disconnect import disconnect
 from engine.routes.envs import Containers
+from engine.routes.guards import get_guard
 
 router = APIRouter()
 
 
 @router.post("/networks/{ref:path}/connect")
 async def connect_network(
+    http: Request,
     ref: str,
     env: Containers,
     request: Annotated[NetworkConnectRequest, body(NetworkConnectRequest)],
 ) -> EmptyResponse:
     """Connect a container."""
+    if guard := get_guard(http):
+        ref, request = await guard.resolve_connect(ref, request)
     await connect(env, ref, request)
     return EmptyResponse(200)
 
 
 @router.post("/networks/{ref:path}/disconnect")
 async def disconnect_network(
+    http: Request,
     ref: str,
     env: Containers,
     request: Annotated[NetworkDisconnectRequest, body(NetworkDisconnectRequest)],
 ) -> EmptyResponse:
     """Disconnect a container."""
+    if guard := get_guard(http):
+        request = guard.resolve_disconnect(request)
     await disconnect(env, ref, request)
     return EmptyResponse(200)

@@ -16,6 +16,7 @@ from engine.events.batches import stream_batches
 from engine.events.stream import EventQuery, EventStream
 from engine.routes.buildx import is_from_buildx
 from engine.routes.envs import System
+from engine.routes.guards import get_event_check, restrict_system
 from engine.system.disk_usage import disk_usage, legacy_disk_usage
 from engine.system.info import adapt_for_buildx, adapt_to_api_version, info
 from engine.system.version import version
@@ -56,7 +57,7 @@ async def get_version(env: System) -> JsonResponse:
 @router.get("/info")
 async def get_info(request: Request, env: System) -> JsonResponse:
     """Describe the engine and its host."""
-    response = await info(env)
+    response = await info(restrict_system(request, env))
     swarm = Redactor(get_rights(request.scope)).hide(response.Swarm, "cluster", "")
     response = replace(response, Swarm=swarm)
     if is_from_buildx(request):
@@ -80,6 +81,7 @@ async def get_events(request: Request, env: System, query: Query) -> StreamRespo
         legacy=is_legacy,
         is_json_seq=media_type == _JSON_SEQ,
         hide_image_create=get_api_version(request) < _IMAGE_CREATE_SINCE,
+        check=get_event_check(request),
     )
     return StreamResponse(EventStream(env.events, env.clock, event_query), media_type)
 
@@ -95,10 +97,14 @@ async def get_events(request: Request, env: System, query: Query) -> StreamRespo
         },
     ),
 )
-async def get_event_batches(env: System, query: Query) -> StreamResponse:
+async def get_event_batches(request: Request, env: System, query: Query) -> StreamResponse:
     """Stream this node's container events, from which managers build the cluster's stream."""
     batches = stream_batches(
-        env.events, env.clock, query.integer("after"), include_execs=query.boolean("execs")
+        env.events,
+        env.clock,
+        query.integer("after"),
+        include_execs=query.boolean("execs"),
+        check=get_event_check(request),
     )
     return StreamResponse(batches, "application/x-ndjson")
 
@@ -106,7 +112,7 @@ async def get_event_batches(env: System, query: Query) -> StreamResponse:
 @router.get("/system/df")
 async def get_disk_usage(request: Request, env: System, query: Query) -> JsonResponse:
     """Return the disk usage of objects."""
-    kinds = query.texts("type")
+    env, kinds = restrict_system(request, env), query.texts("type")
     version = get_api_version(request)
     if version < _LEGACY_FORMATS_REMOVED_IN:
         return JsonResponse(await legacy_disk_usage(env, kinds, version))

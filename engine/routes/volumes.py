@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Annotated
 
 from fastapi import APIRouter, Request
+from msgspec.structs import replace
 
 from api.errors import Unavailable
 from api.http.bodies import EmptyResponse, JsonResponse, body
@@ -14,6 +15,7 @@ from api.labels import LabelScope
 from api.types.volumes import VolumeCreateRequest
 from api.versions import get_api_version
 from engine.routes.envs import Volumes
+from engine.routes.guards import get_stacks, get_volume_guard
 from engine.volumes.create import create
 from engine.volumes.inspect import inspect, to_api
 from engine.volumes.list import list_volumes
@@ -36,40 +38,52 @@ class NotAManager(Unavailable):
 
 
 @router.get("/volumes")
-async def get_volumes(env: Volumes, query: Query) -> JsonResponse:
+async def get_volumes(request: Request, env: Volumes, query: Query) -> JsonResponse:
     """List volumes."""
-    return JsonResponse(list_volumes(env, query.filters()))
+    response = list_volumes(env, query.filters())
+    if guard := get_volume_guard(request):
+        response = replace(response, Volumes=guard.select(response.Volumes, "list"))
+    return JsonResponse(response)
 
 
 @router.post("/volumes/create")
 async def create_volume(
-    env: Volumes, request: Annotated[VolumeCreateRequest, body(VolumeCreateRequest, optional=True)]
+    http: Request,
+    env: Volumes,
+    request: Annotated[VolumeCreateRequest, body(VolumeCreateRequest, optional=True)],
 ) -> JsonResponse:
     """Create a volume, or return the existing volume with that name."""
     if request.ClusterVolumeSpec is not None:
         raise NotAManager
     check_and_log_labels(request.Labels or {}, LabelScope.VOLUME)
+    guard = get_volume_guard(http)
     record = await create(
         env,
         request.Name,
         driver=request.Driver,
         options=request.DriverOpts,
         labels=request.Labels,
+        owner=guard.choose_owner(request) if guard else "",
     )
-    return JsonResponse(to_api(env, record), status=201)
+    volume = to_api(env, record)  # it may have existed before, and belong to another scope
+    return JsonResponse(guard.present(volume, "create") if guard else volume, status=201)
 
 
 @router.post("/volumes/prune")
 async def prune_volumes(request: Request, env: Volumes, query: Form) -> JsonResponse:
     """Remove unused volumes; since API 1.42, only anonymous volumes by default."""
     all_by_default = get_api_version(request) < _PRUNE_ANONYMOUS_ONLY_SINCE
-    return JsonResponse(await prune(env, query.filters(), all_by_default=all_by_default))
+    stacks = get_stacks(request, "delete", "volume")
+    return JsonResponse(
+        await prune(env, query.filters(), all_by_default=all_by_default, stacks=stacks)
+    )
 
 
 @router.get("/volumes/{name:path}")
-async def get_volume(name: str, env: Volumes) -> JsonResponse:
+async def get_volume(request: Request, name: str, env: Volumes) -> JsonResponse:
     """Inspect a volume."""
-    return JsonResponse(inspect(env, name))
+    volume, guard = inspect(env, name), get_volume_guard(request)
+    return JsonResponse(guard.present(volume, "inspect") if guard else volume)
 
 
 @router.put("/volumes/{name:path}")
@@ -79,7 +93,9 @@ async def update_volume(name: str, env: Volumes) -> JsonResponse:
 
 
 @router.delete("/volumes/{name:path}")
-async def remove_volume(name: str, env: Volumes, query: Query) -> EmptyResponse:
+async def remove_volume(request: Request, name: str, env: Volumes, query: Query) -> EmptyResponse:
     """Remove a volume."""
-    await remove(env, name, force=query.boolean("force"))
+    guard = get_volume_guard(request)
+    check = guard.check_removal if guard else None
+    await remove(env, name, force=query.boolean("force"), check=check)
     return EmptyResponse()

@@ -39,6 +39,7 @@ async def create(
     driver: str = "",
     options: Mapping[str, str] | None = None,
     labels: Mapping[str, str] | None = None,
+    owner: str = "",
 ) -> VolumeRecord:
     """Return the named volume, creating it if necessary; without a name, create an anonymous one.
 
@@ -55,7 +56,7 @@ async def create(
         existing = env.store.find(name)
         if existing is not None:
             return existing
-        return await _create_new(env, name, options, labels)
+        return await _create_new(env, name, options, labels, owner)
 
 
 def _validate(name: str, options: Mapping[str, str]) -> None:
@@ -71,12 +72,14 @@ async def _create_new(
     name: str,
     options: Mapping[str, str] | None,
     labels: Mapping[str, str] | None,
+    owner: str,
 ) -> VolumeRecord:
     record = VolumeRecord(
         name=name,
         created=to_api_time(env.clock.now_ns() // _SECOND_NS * _SECOND_NS),
         labels=None if labels is None else dict(labels),
         options=dict(options or {}),
+        owner=owner,
     )
     if await env.disk.has_files(name):
         raise VolumeDirectoryNotEmpty(name, str(env.disk.mountpoint(name).parent))
@@ -88,5 +91,5 @@ async def _create_new(
     except BaseException:
         await env.disk.remove(name)
         raise
-    env.events.publish("volume", "create", name, {"driver": DRIVER})
+    env.events.publish("volume", "create", name, {"driver": DRIVER}, owner=record.stack)
     return record

@@ -22,5 +22,5 @@ async def mount(env: VolumesEnv, name: str, container_id: str, destination: str 
             attributes = {"container": container_id, "driver": DRIVER}
             if destination:
                 attributes |= {"destination": destination, "propagation": "", "read/write": "true"}
-            env.events.publish("volume", "mount", name, attributes)
+            env.events.publish("volume", "mount", name, attributes, owner=record.stack)
     return env.disk.mountpoint(name)

@@ -6,14 +6,16 @@ from api.errors import Conflict, NotFound
 from api.filters import Filters, passes_label_filters
 from api.types.claims import CLAIM_LABEL
 from api.types.volumes import VolumesPruneResponse
+from engine.core.owners import Stacks, is_selected
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.core.volume_filters import PRUNE_KEYS
 from engine.volumes.env import VolumesEnv
+from engine.volumes.record import VolumeRecord
 from engine.volumes.remove import remove
 
 
 async def prune(
-    env: VolumesEnv, filters: Filters, *, all_by_default: bool = False
+    env: VolumesEnv, filters: Filters, *, all_by_default: bool = False, stacks: Stacks = None
 ) -> VolumesPruneResponse:
     """Remove unused anonymous volumes, and with the filter `all` unused named volumes too.
 
@@ -24,9 +26,14 @@ async def prune(
     """
     filters.check(PRUNE_KEYS)
     include_named = filters.flag("all") or (all_by_default and "all" not in filters)
+
+    def check(current: VolumeRecord) -> None:
+        if not is_selected(current.stack, stacks):
+            raise Conflict("another stack has created the volume again")
+
     removed: list[str] = []
     reclaimed_bytes = 0
-    for record in env.store.all():
+    for record in env.store.select(stacks):
         is_anonymous = ANONYMOUS_LABEL in (record.labels or {})
         if not (include_named or is_anonymous) or not passes_label_filters(
             record.labels or {}, filters
@@ -36,7 +43,7 @@ async def prune(
             continue
         size = await env.disk.usage(record.name)
         try:
-            await remove(env, record.name)
+            await remove(env, record.name, check=check)
         except (Conflict, NotFound):
             continue
         removed.append(record.name)

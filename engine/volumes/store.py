@@ -11,6 +11,7 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from api.errors import NoSuchVolume
+from engine.core.owners import Stacks, is_selected
 from engine.ports.records import RecordChange, Records
 from engine.volumes.record import VolumeRecord
 
@@ -44,6 +45,10 @@ class VolumeStore:
             (record for record in self._volumes.values() if not record.removing),
             key=lambda record: record.name,
         )
+
+    def select(self, stacks: Stacks) -> list[VolumeRecord]:
+        """Return the volumes of some stacks, sorted by name."""
+        return [record for record in self.all() if is_selected(record.stack, stacks)]
 
     def interrupted_removals(self) -> list[VolumeRecord]:
         """Return the volumes whose removal was interrupted."""

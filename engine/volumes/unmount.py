@@ -14,4 +14,7 @@ async def unmount(env: VolumesEnv, name: str, container_id: str) -> None:
         record = env.store.find(name)
         if record is not None and record.options and not env.store.active_mounts(name):
             await env.disk.unmount(name)
-        env.events.publish("volume", "unmount", name, {"container": container_id, "driver": DRIVER})
+        attributes = {"container": container_id, "driver": DRIVER}
+        env.events.publish(
+            "volume", "unmount", name, attributes, owner=record.stack if record else ""
+        )

@@ -1,0 +1,150 @@
+"""Admit new containers: a restricted user's, and those of a scope's tasks.
+
+Both judge the final record, after the image's configuration and the daemon's defaults are merged in
+and all references are resolved.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from api.access.fields.references import ListedKind, check_reference, check_unlisted
+from api.access.ownership import check_name
+from api.access.rights import AdminRequired, Rights
+from api.access.scopes import ScopeIndex
+from api.errors import AmbiguousPrefix, NoSuchNetwork, PermissionDenied
+from api.types.networks import EndpointSettings
+from engine.access.core.fields import list_binding_requirements
+from engine.access.holdings import (
+    list_attachment_requirements,
+    list_holdings,
+    list_joined_ids,
+    list_stored_volume_requirements,
+)
+from engine.access.names import check_own_labels, is_foreign_label
+from engine.containers.confinement import check_endpoint, move_to_own_bridge, needs_own_bridge
+from engine.containers.env import ContainersEnv
+from engine.containers.record import ContainerRecord
+from engine.core.containers.links import parse_links
+from engine.core.runtime.mount_points import MountRecord, volumes_from_names
+from engine.networks.record import NetworkRecord
+
+
+@dataclass(frozen=True, slots=True)
+class UserAdmission:
+    """The `Admission` of a restricted user's container."""
+
+    env: ContainersEnv
+    rights: Rights
+
+    def adjust(self, record: ContainerRecord) -> ContainerRecord:
+        """Confine the container, and drop what it must not inherit from its image or a task."""
+        labels = {
+            key: value
+            for key, value in (record.config.Labels or {}).items()
+            if not is_foreign_label(key, value, record.stack)
+        }
+        scope = self.rights.get_scope(record.stack)
+        record = replace(
+            record,
+            config=replace(record.config, Labels=labels),
+            mounts=[mount for mount in record.mounts if not mount.hidden],
+            is_confined=scope is not None,
+        )
+        if scope is not None and needs_own_bridge(record, scope):
+            return move_to_own_bridge(self.env, record, scope)
+        return record
+
+    def check(self, record: ContainerRecord) -> None:
+        """Check the container's references and entitlements. Errors: PermissionDenied."""
+        rights, stack, host_config = self.rights, record.stack, record.host_config
+        scope = rights.get_scope(stack)
+        for ref in (*list_joined_ids(record), *volumes_from_names(host_config)):
+            self._check_container(stack, self.env.store.resolve(ref))
+        if parse_links(host_config):  # each start copies the variables of whoever has the name
+            raise AdminRequired(rights.user, "HostConfig.Links on the default bridge")
+        for mount in record.mounts:
+            if mount.kind == "volume":
+                self._check_volume(stack, mount)
+        for ref, settings in record.requested_endpoints.items():
+            self.check_network(record, _find_network(self.env, ref), settings)
+        rights.require_entitlements(stack, list_holdings(self.env, record, scope))
+        rights.require_entitlements(stack, list_binding_requirements(host_config, scope))
+
+    def check_network(
+        self, record: ContainerRecord, network: NetworkRecord | None, settings: EndpointSettings
+    ) -> None:
+        """Check an endpoint. A start checks a network that is still unknown, given as None."""
+        rights, stack = self.rights, record.stack
+        if network is None:
+            rights.require("use", "network", stack)
+        elif network.name != "none":
+            check_endpoint(rights.scopes, record, network, settings)
+            self._require_use("network", stack, network.name, network.stack)
+        requirements = list_attachment_requirements(network, settings, rights.get_scope(stack))
+        rights.require_entitlements(stack, requirements)
+
+    def _check_container(self, stack: str, other: ContainerRecord) -> None:
+        rights = self.rights
+        rights.require("exec", "container", other.stack, other.name)
+        scope, other_scope = rights.get_scope(stack), rights.get_scope(other.stack)
+        if scope is not None and other_scope is not scope:
+            raise PermissionDenied(
+                f"the stack {stack} lacks the right 'use container' on {other.name}, which is "
+                "outside its scope"
+            )
+        rights.require_entitlements(other.stack, list_holdings(self.env, other, other_scope))
+
+    def _check_volume(self, stack: str, mount: MountRecord) -> None:
+        rights = self.rights
+        if volume := self.env.volumes.store.find(mount.volume):
+            check_reference(rights.scopes, stack, "volume", volume.name, volume.stack)
+            self._require_use("volume", stack, volume.name, volume.stack)
+            return
+        rights.require("create", "volume", stack)
+        check_name(rights, "volume", mount.volume, stack)
+        check_unlisted(rights.scopes, "volume", mount.volume)
+        check_own_labels(rights, mount.volume_labels or {}, stack)
+
+    def _require_use(self, kind: ListedKind, stack: str, name: str, owner: str) -> None:
+        has_scope = self.rights.get_scope(stack) is not None
+        self.rights.require("use", kind, stack if has_scope else owner, name)
+
+
+@dataclass(frozen=True, slots=True)
+class TaskAdmission:
+    """The `Admission` of a task's container. Managers have judged all but the node's objects."""
+
+    env: ContainersEnv
+    scopes: ScopeIndex
+
+    def adjust(self, record: ContainerRecord) -> ContainerRecord:
+        """Move a task without networks to its scope's bridge."""
+        scope = self.scopes.by_stack.get(record.stack)
+        if scope is not None and needs_own_bridge(record, scope):
+            return move_to_own_bridge(self.env, record, scope)
+        return record
+
+    def check(self, record: ContainerRecord) -> None:
+        """Check the volumes that already exist. Errors: PermissionDenied."""
+        scope = self.scopes.by_stack.get(record.stack)
+        for mount in record.mounts:
+            volume = self.env.volumes.store.find(mount.volume)
+            if volume is None or scope is None:
+                continue
+            check_reference(self.scopes, record.stack, "volume", volume.name, volume.stack)
+            is_judged = volume.options == mount.volume_options
+            if not is_judged and list_stored_volume_requirements(volume, scope):
+                raise PermissionDenied(
+                    f"the volume {volume.name} has options that need the entitlement 'host-paths': "
+                    "repeat them in the service's mount, so that the managers can check them"
+                )
+
+
+def _find_network(env: ContainersEnv, ref: str) -> NetworkRecord | None:
+    try:
+        return env.networks.store.get(ref)
+    except (NoSuchNetwork, AmbiguousPrefix):
+        return None

@@ -1,0 +1,167 @@
+"""Check a restricted user's requests about containers and execs.
+
+The access check has already required the operation's right on the container in the path, and has
+replaced its name with its id.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.access.fields.rules import apply_rules
+from api.access.ownership import check_name
+from api.access.redaction import hide_credentials, hide_variables
+from api.access.rights import AdminRequired, Requirement, Rights
+from api.errors import PermissionDenied
+from api.types.access import Entitlement, Quota
+from api.types.containers import ContainerCreateRequest, ContainerInspectResponse, Mount
+from api.types.exec import ExecCreateRequest
+from api.types.networks import EndpointSettings, NetworkConnectRequest, NetworkDisconnectRequest
+from api.types.update import ContainerUpdateRequest
+from engine.access.admission import UserAdmission
+from engine.access.core.fields import EXEC_RULES, UPDATE_RULES
+from engine.access.holdings import list_holdings
+from engine.access.names import check_not_an_id, choose_new_owner
+from engine.containers.confinement import check_endpoint, fetch_network
+from engine.containers.env import ContainersEnv
+from engine.containers.exec_instance import get_instance
+from engine.containers.record import ContainerRecord
+
+# Other arguments can show variables, or select the rows of other containers' processes.
+_PLAIN_PS_ARGUMENTS: Final = frozenset({"", "-ef", "-eLf", "ax", "aux", "-aux", "auxf", "auxww"})
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerGuard:
+    """The checks of one user's requests. Each method raises PermissionDenied for a refusal."""
+
+    env: ContainersEnv
+    rights: Rights
+
+    @property
+    def admission(self) -> UserAdmission:
+        """The check of a new container's final record."""
+        return UserAdmission(self.env, self.rights)
+
+    def choose_owner(self, request: ContainerCreateRequest, name: str) -> str:
+        """Return the stack of a new container, if that stack may have one on this node."""
+        name = name.removeprefix("/")
+        stack = choose_new_owner(self.rights, "container", name, request.Labels or {})
+        check_not_an_id("container", name)
+        self._check_capacity(stack, "a standalone container")
+        return stack
+
+    def check_node(self, stack: str, kinds: str) -> None:
+        """Refuse to run `kinds`, such as "builds", on a node that the stack's scope excludes."""
+        scope = self.rights.get_scope(stack)
+        if scope is not None and not self.env.scopes.may_run(scope.Name):
+            raise PermissionDenied(
+                f"the Nodes and Managers of the scope {scope.Name} allow no {kinds} on this node"
+            )
+
+    def check_entry(self, container_id: str) -> None:
+        """Require every entitlement that a container holds."""
+        record = self.env.store.get(container_id)
+        holdings = list_holdings(self.env, record, self.rights.get_scope(record.stack))
+        self.rights.require_entitlements(record.stack, holdings)
+
+    def check_start(self, container_id: str) -> None:
+        """Check a start or a restart."""
+        self.check_entry(container_id)
+        record = self.env.store.get(container_id)
+        if not record.state.is_running:
+            self._check_capacity(record.stack, "the start of a container")
+
+    def check_update(self, container_id: str, request: ContainerUpdateRequest) -> None:
+        """Check new limits, which no quota would count."""
+        self.check_entry(container_id)
+        stack = self.env.store.get(container_id).stack
+        self.rights.require_entitlements(stack, apply_rules(request, UPDATE_RULES))
+        self._check_quota(stack, "the update of a container")
+
+    def check_rename(self, container_id: str, name: str) -> None:
+        """Check a new name, which is also the container's name in DNS."""
+        record = replace(self.env.store.get(container_id), name=name.removeprefix("/"))
+        if record.is_task:  # the agent finds a task's container by its name
+            raise AdminRequired(self.rights.user, "renaming a task's container")
+        check_name(self.rights, "container", record.name, record.stack)
+        check_not_an_id("container", record.name)
+        for ref, settings in record.requested_endpoints.items():
+            if network := self.env.networks.store.find(ref):
+                check_endpoint(self.rights.scopes, record, network, settings)
+
+    def check_exec(self, container_id: str, request: ExecCreateRequest) -> None:
+        """Check a new exec."""
+        self.check_entry(container_id)
+        stack = self.env.store.get(container_id).stack
+        self.rights.require_entitlements(stack, apply_rules(request, EXEC_RULES))
+
+    def check_exec_start(self, exec_id: str) -> None:
+        """Check an exec again, since another user may have created it."""
+        instance = get_instance(self.env, exec_id)
+        self.check_exec(instance.container_id, instance.request)
+
+    def check_ps_arguments(self, arguments: str) -> None:
+        """Check the arguments of `docker top`, which `ps` receives on the host."""
+        if arguments not in _PLAIN_PS_ARGUMENTS:
+            raise AdminRequired(self.rights.user, f"the ps arguments {arguments!r}")
+
+    async def resolve_connect(
+        self, ref: str, request: NetworkConnectRequest
+    ) -> tuple[str, NetworkConnectRequest]:
+        """Check a new endpoint; return the network's id, and the request with the container's."""
+        container = self._resolve_for_update(request.Container)
+        self.check_entry(container.id)
+        network = await fetch_network(self.env, container, ref)
+        settings = request.EndpointConfig or EndpointSettings()
+        self.admission.check_network(self.env.store.get(container.id), network, settings)
+        return network.id, replace(request, Container=container.id)
+
+    def resolve_disconnect(self, request: NetworkDisconnectRequest) -> NetworkDisconnectRequest:
+        """Check the container that leaves a network, and return the request with its id."""
+        return replace(request, Container=self._resolve_for_update(request.Container).id)
+
+    def redact(self, response: ContainerInspectResponse) -> ContainerInspectResponse:
+        """Hide variables and credentials, unless the user has the right `reveal`."""
+        recent = self.env.live.recent_exits.find(response.Id)
+        record = recent.record if recent else self.env.store.get(response.Id)
+        if self.rights.allows("reveal", "container", record.stack):
+            return response
+        config, host_config = response.Config, response.HostConfig
+        log = host_config.LogConfig
+        return replace(
+            response,
+            Config=replace(config, Env=config.Env and hide_variables(config.Env)),
+            HostConfig=replace(
+                host_config,
+                LogConfig=replace(log, Config=hide_credentials(log.Config or {})),
+                Mounts=host_config.Mounts and [*map(_hide_volume_options, host_config.Mounts)],
+            ),
+        )
+
+    def _resolve_for_update(self, ref: str) -> ContainerRecord:
+        record = self.env.store.resolve(ref)
+        self.rights.require("update", "container", record.stack, ref)
+        return record
+
+    def _check_capacity(self, stack: str, purpose: str) -> None:
+        self.check_node(stack, "containers")
+        self._check_quota(stack, purpose)
+
+    def _check_quota(self, stack: str, purpose: str) -> None:
+        """Require `no-limits` in a scope with a quota, since managers count only its tasks."""
+        scope = self.rights.get_scope(stack)
+        if scope is not None and scope.Quota not in (None, Quota()):
+            field = f"{purpose} in a scope with a Quota"
+            self.rights.require_entitlements(stack, [Requirement(field, Entitlement.NO_LIMITS)])
+
+
+def _hide_volume_options(mount: Mount) -> Mount:
+    volume = mount.VolumeOptions
+    if not (volume and volume.DriverConfig and volume.DriverConfig.Options):
+        return mount
+    driver = replace(volume.DriverConfig, Options=hide_credentials(volume.DriverConfig.Options))
+    return replace(mount, VolumeOptions=replace(volume, DriverConfig=driver))

@@ -1,0 +1,1 @@
+"""The allow-lists of the fields of containers and execs."""

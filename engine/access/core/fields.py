@@ -1,0 +1,176 @@
+"""The entitlements that the fields of containers and execs need.
+
+A field without a row is for administrators only. `JUDGED_ELSEWHERE` marks references to other
+objects, which `engine.access.admission` judges once they are resolved.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.access.fields.mounts import (
+    list_bind_requirements,
+    list_target_requirements,
+    list_tmpfs_requirements,
+    list_volume_requirements,
+)
+from api.access.fields.networks import list_endpoint_requirements, list_port_requirements
+from api.access.fields.process import (
+    list_capability_requirements,
+    list_log_requirements,
+    list_oom_requirements,
+)
+from api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
+from api.access.rights import Requirement
+from api.types.access import AccessScope, Entitlement
+from api.types.containers import HostConfig
+from engine.core.networks.bindings import parse_port_requests
+from engine.core.runtime.mount_points import MountRecord
+
+JUDGED_ELSEWHERE: Final = HARMLESS
+
+_HARDENING_OPTIONS: Final = frozenset(
+    {"no-new-privileges", "no-new-privileges=true", "no-new-privileges:true", "seccomp=builtin"}
+)
+
+
+def _require_for_host(mode: str, field: str) -> list[Requirement]:
+    return require_if(mode == "host", f"{field} host", Entitlement.HOST_NAMESPACES)
+
+
+def _list_security_requirements(options: list[str], field: str) -> list[Requirement]:
+    return require_if(set(options) - _HARDENING_OPTIONS, field, Entitlement.SECURITY_OPTIONS)
+
+
+def _rows(names: str, rule: FieldRule) -> dict[str, FieldRule]:
+    return dict.fromkeys(names.split(), rule)
+
+
+CONFIG_RULES: Final[Mapping[str, FieldRule]] = {
+    **_rows("Hostname Domainname User Env Cmd Entrypoint Shell WorkingDir OnBuild", HARMLESS),
+    **_rows("AttachStdin AttachStdout AttachStderr Tty OpenStdin StdinOnce ArgsEscaped", HARMLESS),
+    **_rows("ExposedPorts Healthcheck NetworkDisabled StopSignal StopTimeout", HARMLESS),
+    **_rows("Image Volumes Labels MacAddress", JUDGED_ELSEWHERE),
+}
+
+RESOURCE_RULES: Final[Mapping[str, FieldRule]] = {
+    **_rows("Memory MemoryReservation MemorySwap MemorySwappiness PidsLimit", HARMLESS),
+    **_rows("CpuShares NanoCpus CpuPeriod CpuQuota CpusetCpus CpusetMems BlkioWeight", HARMLESS),
+    **_rows("KernelMemory KernelMemoryTCP CpuCount CpuPercent", HARMLESS),
+    **_rows("IOMaximumIOps IOMaximumBandwidth", HARMLESS),
+    **_rows("CgroupParent OomKillDisable Ulimits", Entitlement.NO_LIMITS),
+    **_rows("CpuRealtimePeriod CpuRealtimeRuntime", Entitlement.NO_LIMITS),
+    **_rows("Devices DeviceCgroupRules DeviceRequests BlkioWeightDevice", Entitlement.DEVICES),
+    **_rows("BlkioDeviceReadBps BlkioDeviceWriteBps", Entitlement.DEVICES),
+    **_rows("BlkioDeviceReadIOps BlkioDeviceWriteIOps", Entitlement.DEVICES),
+}
+
+UPDATE_RULES: Final[Mapping[str, FieldRule]] = {**RESOURCE_RULES, "RestartPolicy": HARMLESS}
+
+HOST_CONFIG_RULES: Final[Mapping[str, FieldRule]] = {
+    **UPDATE_RULES,
+    **_rows("AutoRemove ConsoleSize ContainerIDFile Init Isolation ShmSize", HARMLESS),
+    **_rows("Dns DnsOptions DnsSearch ExtraHosts PublishAllPorts", HARMLESS),
+    **_rows("CapDrop GroupAdd ReadonlyRootfs", HARMLESS),
+    **_rows("Binds Mounts Tmpfs VolumeDriver VolumesFrom Links", JUDGED_ELSEWHERE),
+    **_rows("LogConfig MaskedPaths ReadonlyPaths PortBindings", JUDGED_ELSEWHERE),
+    **_rows("NetworkMode PidMode IpcMode UTSMode UsernsMode CgroupnsMode", _require_for_host),
+    **_rows("Annotations Runtime Sysctls", Entitlement.SECURITY_OPTIONS),
+    **_rows("Cgroup StorageOpt", None),
+    "SecurityOpt": _list_security_requirements,
+    "Privileged": Entitlement.PRIVILEGED,
+    "CapAdd": list_capability_requirements,
+    "OomScoreAdj": list_oom_requirements,
+}
+
+ENDPOINT_RULES: Final[Mapping[str, FieldRule]] = {
+    **_rows("Links GwPriority", HARMLESS),
+    **_rows("IPAMConfig MacAddress Aliases", JUDGED_ELSEWHERE),
+    # Clients send these back as inspect showed them, and the engine ignores them.
+    **_rows("NetworkID EndpointID Gateway IPAddress IPPrefixLen DNSNames", HARMLESS),
+    **_rows("IPv6Gateway GlobalIPv6Address GlobalIPv6PrefixLen", HARMLESS),
+    "DriverOpts": list_endpoint_requirements,
+}
+
+EXEC_RULES: Final[Mapping[str, FieldRule]] = {
+    **_rows("User Env WorkingDir Cmd Tty ConsoleSize Detach DetachKeys", HARMLESS),
+    **_rows("AttachStdin AttachStdout AttachStderr", HARMLESS),
+    "Privileged": Entitlement.PRIVILEGED,
+}
+
+VOLUME_RULES: Final[Mapping[str, FieldRule]] = {
+    **_rows("Name Labels Driver DriverOpts", JUDGED_ELSEWHERE),
+    "ClusterVolumeSpec": None,
+}
+
+
+def list_host_requirements(host_config: HostConfig, defaults: HostConfig) -> list[Requirement]:
+    """Return the requirements of a container's final host configuration, without its mounts.
+
+    `defaults` has the values that the daemon gives to every container, which need no entitlement.
+    """
+    own_values = replace(
+        host_config,
+        **{
+            name: ""
+            for name in ("Runtime", "CgroupnsMode")
+            if getattr(host_config, name) == getattr(defaults, name)
+        },
+    )
+    log = host_config.LogConfig
+    requirements = [
+        *apply_rules(own_values, HOST_CONFIG_RULES, "HostConfig."),
+        *list_log_requirements(
+            log.Type, log.Config or {}, "HostConfig.LogConfig", defaults.LogConfig
+        ),
+    ]
+    for name in ("MaskedPaths", "ReadonlyPaths"):
+        is_weaker = set(getattr(defaults, name)) - set(getattr(host_config, name) or ())
+        requirements += require_if(
+            is_weaker and not host_config.Privileged,
+            f"HostConfig.{name}",
+            Entitlement.SECURITY_OPTIONS,
+        )
+    return requirements
+
+
+def list_resolved_mount_requirements(
+    mount: MountRecord, scope: AccessScope | None
+) -> list[Requirement]:
+    """Return the requirements of a mount, except those of a volume that already exists."""
+    field = f"the mount {mount.destination}"
+    requirements = list_target_requirements(mount.destination, "a mount")
+    match mount.kind:
+        case "bind":
+            return requirements + list_bind_requirements(
+                mount.source,
+                scope,
+                field,
+                is_read_only=mount.read_only and not mount.shallow_read_only,
+                propagation=mount.propagation,
+            )
+        case "volume":
+            options = mount.volume_options or {}
+            return requirements + list_volume_requirements(mount.driver, options, scope, field)
+        case "tmpfs":
+            return requirements + list_tmpfs_requirements(mount.options, field)
+        case "image":
+            return requirements
+        case _:
+            return [Requirement(field, None)]
+
+
+def list_binding_requirements(
+    host_config: HostConfig, scope: AccessScope | None
+) -> list[Requirement]:
+    """Return the requirements of a container's host ports. Errors: InvalidArgument."""
+    ports = parse_port_requests(host_config.PortBindings or {}, (), publish_all=False)
+    field = "HostConfig.PortBindings"
+    return [
+        requirement
+        for port in ports
+        for requirement in list_port_requirements(port.first, port.last, scope, field)
+    ]

@@ -1,0 +1,107 @@
+"""List the entitlements that a container holds. Whoever creates or enters it needs them all."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from api.access.fields.mounts import is_bind_volume, list_volume_requirements
+from api.access.fields.rules import apply_rules, require_if
+from api.access.privileges import list_socket_requirements
+from api.access.rights import Requirement
+from api.types.access import AccessScope, Entitlement
+from api.types.containers import HostConfig, LogConfig
+from api.types.networks import EndpointSettings
+from engine.access.core.fields import (
+    CONFIG_RULES,
+    ENDPOINT_RULES,
+    list_host_requirements,
+    list_resolved_mount_requirements,
+)
+from engine.containers.env import ContainersEnv
+from engine.containers.host_checks import default_cgroupns_mode
+from engine.containers.record import ContainerRecord
+from engine.core.containers.create_checks import joined_container
+from engine.core.runtime.oci_security import READONLY_PATHS, SecurityOptions, masked_paths
+from engine.networks.record import NetworkRecord
+from engine.volumes.record import VolumeRecord
+
+_SUBINTERFACE_DRIVERS = frozenset({"macvlan", "ipvlan"})
+
+
+def list_holdings(
+    env: ContainersEnv, record: ContainerRecord, scope: AccessScope | None
+) -> list[Requirement]:
+    """Return the requirements of a container, and of those whose namespaces it shares."""
+    requirements: list[Requirement] = []
+    seen, pending = {record.id}, [record]
+    while pending:
+        container = pending.pop()
+        requirements += _iter_own_holdings(env, container, scope)
+        for container_id in list_joined_ids(container) - seen:
+            seen.add(container_id)
+            pending += filter(None, [env.store.find(container_id)])
+    return requirements
+
+
+def list_joined_ids(record: ContainerRecord) -> set[str]:
+    """Return the containers whose namespaces a container joins."""
+    host_config = record.host_config
+    modes = (host_config.NetworkMode, host_config.PidMode, host_config.IpcMode)
+    return set(filter(None, map(joined_container, modes)))
+
+
+def list_stored_volume_requirements(
+    volume: VolumeRecord, scope: AccessScope | None
+) -> list[Requirement]:
+    """Return the requirements of an existing volume: none for a listed disk or file share."""
+    if scope and volume.name in scope.Volumes and not is_bind_volume(volume.options):
+        return []
+    return list_volume_requirements("", volume.options, scope, f"the volume {volume.name}")
+
+
+def list_attachment_requirements(
+    network: NetworkRecord | None, settings: EndpointSettings, scope: AccessScope | None
+) -> list[Requirement]:
+    """Return the requirements of an endpoint; `network` is None if this node does not know it."""
+    requirements = apply_rules(settings, ENDPOINT_RULES, "EndpointsConfig.")
+    if network is None:
+        return requirements
+    field = f"the network {network.name}"
+    is_listed = scope is not None and network.name in scope.Networks
+    is_on_host_link = network.driver in _SUBINTERFACE_DRIVERS and not is_listed
+    return [
+        *requirements,
+        *require_if(network.driver == "host", field, Entitlement.HOST_NAMESPACES),
+        *require_if(is_on_host_link, field, Entitlement.HOST_NETWORKING),
+    ]
+
+
+def _iter_own_holdings(
+    env: ContainersEnv, record: ContainerRecord, scope: AccessScope | None
+) -> Iterator[Requirement]:
+    defaults = _get_defaults(env)
+    if record.is_task:  # its log driver may be the cluster's default, which a node cannot tell
+        defaults = replace(defaults, LogConfig=record.host_config.LogConfig)
+    yield from apply_rules(record.config, CONFIG_RULES)
+    yield from list_host_requirements(record.host_config, defaults)
+    yield from list_socket_requirements(record.config.Labels or {})
+    for mount in record.mounts:
+        if not mount.hidden:
+            yield from list_resolved_mount_requirements(mount, scope)
+        if volume := env.volumes.store.find(mount.volume):
+            yield from list_stored_volume_requirements(volume, scope)
+    for name, settings in record.requested_endpoints.items():
+        yield from list_attachment_requirements(env.networks.store.find(name), settings, scope)
+
+
+def _get_defaults(env: ContainersEnv) -> HostConfig:
+    settings = env.settings.current
+    return HostConfig(
+        Runtime=settings.default_runtime,
+        CgroupnsMode=default_cgroupns_mode(env),
+        LogConfig=LogConfig(settings.log_driver, dict(settings.log_opts)),
+        MaskedPaths=masked_paths(HostConfig(), SecurityOptions(), env.kernel.features()),
+        ReadonlyPaths=list(READONLY_PATHS),
+    )

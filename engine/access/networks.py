@@ -1,0 +1,72 @@
+"""Check a restricted user's requests about the networks that this node knows."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.access.fields.networks import list_network_requirements
+from api.access.fields.references import check_unlisted
+from api.access.operation import Action
+from api.access.rights import AdminRequired, MissingRight, Rights
+from api.types.networks import Network, NetworkCreateRequest
+from engine.access.names import check_not_an_id, choose_new_owner, is_visible
+from engine.containers.env import ContainersEnv
+from engine.networks.dns_names import GWBRIDGE
+from engine.networks.predefined import PREDEFINED_NAMES
+from engine.networks.record import NetworkRecord
+
+# Skep creates these on demand, and would adopt a user's network with such a name.
+_SYSTEM_NAMES: Final = frozenset({GWBRIDGE, "ingress"})
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkGuard:
+    """The checks of one user's requests. Each method raises PermissionDenied for a refusal."""
+
+    env: ContainersEnv
+    rights: Rights
+
+    def choose_owner(self, request: NetworkCreateRequest) -> str:
+        """Check a new local network, and return its stack."""
+        rights, name = self.rights, request.Name
+        if name in _SYSTEM_NAMES:
+            raise AdminRequired(rights.user, f"the network name {name}")
+        stack = choose_new_owner(rights, "network", name, request.Labels or {})
+        check_not_an_id("network", name)
+        check_unlisted(rights.scopes, "network", name)
+        rights.require_entitlements(stack, list_network_requirements(request))
+        return stack
+
+    def may_read(self, network_id: str, verb: Action) -> bool:
+        """Return whether a network is predefined, or the user's scope owns or lists it."""
+        record = self.env.networks.store.find(network_id)
+        return record is not None and (
+            record.name in PREDEFINED_NAMES
+            or is_visible(self.rights, verb, "network", record.name, record.stack)
+        )
+
+    def check_inspect(self, network: Network) -> None:
+        """Require the right to inspect a network of this node."""
+        if not self.may_read(network.Id, "inspect"):
+            raise MissingRight(self.rights.user, "inspect", "network", f"on {network.Name}")
+
+    def check_removal(self, record: NetworkRecord) -> None:
+        """Require the right to delete a network. A scope cannot delete one that it only lists."""
+        if record.name in _SYSTEM_NAMES:
+            raise AdminRequired(self.rights.user, f"removing the network {record.name}")
+        self.rights.require("delete", "network", record.stack, record.name)
+
+    def hide_other_containers(self, network: Network) -> Network:
+        """Return a network without the containers that the user may not list."""
+        if not network.Containers:
+            return network
+        containers = {
+            container_id: endpoint
+            for container_id, endpoint in network.Containers.items()
+            if (record := self.env.store.find(container_id))
+            and self.rights.allows("list", "container", record.stack)
+        }
+        return replace(network, Containers=containers)

@@ -1,0 +1,61 @@
+"""Check a restricted user's requests about volumes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from api.access.fields.mounts import list_volume_requirements
+from api.access.fields.references import check_unlisted
+from api.access.fields.rules import apply_rules
+from api.access.operation import Action
+from api.access.redaction import hide_credentials
+from api.access.rights import MissingRight, Rights
+from api.types.volumes import Volume, VolumeCreateRequest
+from engine.access.core.fields import VOLUME_RULES
+from engine.access.names import choose_new_owner, is_visible
+from engine.volumes.env import VolumesEnv
+from engine.volumes.record import VolumeRecord
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeGuard:
+    """The checks of one user's requests. Each method raises PermissionDenied for a refusal."""
+
+    env: VolumesEnv
+    rights: Rights
+
+    def choose_owner(self, request: VolumeCreateRequest) -> str:
+        """Check a new volume, and return its stack."""
+        rights = self.rights
+        stack = choose_new_owner(rights, "volume", request.Name, request.Labels or {})
+        if self.env.store.find(request.Name) is None:
+            check_unlisted(rights.scopes, "volume", request.Name)
+        requirements = list_volume_requirements(
+            request.Driver, request.DriverOpts or {}, rights.get_scope(stack), "DriverOpts"
+        )
+        rights.require_entitlements(stack, [*requirements, *apply_rules(request, VOLUME_RULES)])
+        return stack
+
+    def check_removal(self, record: VolumeRecord) -> None:
+        """Require the right to delete a volume. A scope cannot delete one that it only lists."""
+        self.rights.require("delete", "volume", record.stack, record.name)
+
+    def present(self, volume: Volume, verb: Action) -> Volume:
+        """Return a volume as the user may see it."""
+        for visible in self.select([volume], verb):
+            return visible
+        raise MissingRight(self.rights.user, verb, "volume", f"on {volume.Name}")
+
+    def select(self, volumes: Iterable[Volume], verb: Action) -> list[Volume]:
+        """Return the volumes that the user may read, without credentials that are not theirs."""
+        selected = []
+        for volume in volumes:
+            record = self.env.store.find(volume.Name)
+            if record and is_visible(self.rights, verb, "volume", record.name, record.stack):
+                is_revealed = self.rights.allows("reveal", "volume", record.stack)
+                options = record.options if is_revealed else hide_credentials(record.options)
+                selected.append(replace(volume, Options=options or None))
+        return selected

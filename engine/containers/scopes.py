@@ -1,0 +1,51 @@
+"""The scopes of the cluster's access policy, as this node knows them."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from api.access.scopes import ScopeIndex
+    from api.types.access import AccessPolicy
+
+
+class PolicySource(Protocol):
+    """The node's copy of the policy; the agent implements it."""
+
+    def get_policy(self) -> AccessPolicy | None:
+        """Return the policy, as the same object until it changes; None if there is none."""
+        ...
+
+    def may_run(self, scope: str) -> bool:
+        """Return whether a scope may have containers and builds on this node."""
+        ...
+
+
+class NodeScopes:
+    """Indexes the scopes of a policy, for checks that no user's request causes."""
+
+    def __init__(self) -> None:
+        self._source: PolicySource | None = None
+        self._cached: tuple[AccessPolicy, ScopeIndex] | None = None
+        self.is_loaded = asyncio.Event()
+
+    def set_source(self, source: PolicySource) -> None:
+        """Use a policy that has been loaded. The engine starts earlier, since it stores that."""
+        self._source = source
+        self.is_loaded.set()
+
+    def get_index(self) -> ScopeIndex | None:
+        """Return the current scopes; None without a policy."""
+        policy = None if self._source is None else self._source.get_policy()
+        if policy is None:
+            return None
+        if self._cached is None or self._cached[0] is not policy:
+            from api.access.scopes import ScopeIndex  # noqa: PLC0415 - off in most clusters
+
+            self._cached = policy, ScopeIndex(policy.Scopes)
+        return self._cached[1]
+
+    def may_run(self, scope: str) -> bool:
+        """Return whether a scope's `Nodes` and `Managers` allow this node."""
+        return self._source is None or self._source.may_run(scope)

@@ -1,0 +1,21 @@
+"""Find the stack that an object's labels name."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Final
+
+STACK_LABELS: Final = ("com.docker.stack.namespace", "com.docker.compose.project")
+
+Stacks = Collection[str] | None
+"""The stacks to whose objects an operation is limited; None for all objects."""
+
+
+def find_labelled_stack(labels: Mapping[str, str] | None) -> str:
+    """Return the stack or Compose project in the labels; "" if there is none."""
+    return next((labels[key] for key in STACK_LABELS if labels and labels.get(key)), "")
+
+
+def is_selected(stack: str, stacks: Stacks) -> bool:
+    """Return whether an operation that is limited to `stacks` includes the objects of a stack."""
+    return stacks is None or stack in stacks
