@@ -23,8 +23,7 @@ from api.signals import parse_signal
 from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.containers import ContainerCreateRequest
 from engine.containers.api_socket import remount_limited_socket
-from engine.containers.create import create
-from engine.containers.create import Admission
+from engine.containers.create import Admission, create
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.remove import remove

@@ -41,7 +41,9 @@ class FakeEventBus:
     def __init__(self) -> None:
         self.actions: list[str] = []
 
-    def publish(self, kind: str, action: str, actor_id: str, attributes: Mapping[str, str]) -> None:
+    def publish(
+        self, kind: str, action: str, actor_id: str, attributes: Mapping[str, str], owner: str = ""
+    ) -> None:
         """Record the action."""
         self.actions.append(action)
 

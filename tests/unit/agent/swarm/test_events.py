@@ -27,7 +27,7 @@ async def test_events_are_published_across_chunk_boundaries() -> None:
     manager = FakeManagerClient({TARGET: ChunkedResponse(200, b"\n" + line % 1 + line % 2)})
     events: list[Any] = []
 
-    def publish(kind: str, action: str, actor: str, attributes: Mapping[str, str]) -> None:
+    def publish(kind: str, action: str, actor: str, attributes: Mapping[str, str], _: str) -> None:
         events.append((kind, action, actor, attributes))
 
     await follow_events(manager, publish)
