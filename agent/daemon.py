@@ -28,8 +28,9 @@ from api.access.request import AccessRequest, OwnedObject
 from api.errors import SkepError
 from api.http.app import Api, build_default_headers
 from api.http.enforcer import PolicyEnforcer
-from api.http.listeners import Listener, listen, socket_paths
+from api.http.listeners import Listener, find_tls, listen, socket_paths
 from api.http.server import ApiServer
+from api.http.server_tls import ServerTls
 from engine.settings import LiveSettings, Settings
 from engine.system.env import SystemEnv
 from engine.system.reload import publish_reload
@@ -131,13 +132,15 @@ async def _serve(
     # Objects created at startup live until exit, so the garbage collector can skip them.
     gc.collect()
     gc.freeze()
+    if (tls := find_tls(listeners)) is not None:
+        tls.start(swarm.access.get_authority)
     await server.start()
     await metrics_server.start()
     log.info("daemon.ready", hosts=[str(address) for address in config.addresses])
     notify("READY=1")
     engine.containers.trust.preload()
     while await signals.get() == signal.SIGHUP:
-        await _reload(live_settings, read_config, engine.system)
+        await _reload(live_settings, read_config, engine.system, tls)
         engine.containers.trust.preload()
         if swarm.membership.node is not None:
             swarm.membership.node.check_description()
@@ -147,6 +150,8 @@ async def _serve(
     log.info("daemon.stopping", containers_stop=not live_settings.current.live_restore)
     await metrics_server.stop(_STREAM_GRACE_S)
     await server.stop(_STREAM_GRACE_S)
+    if tls is not None:
+        await tls.stop()
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")
@@ -168,7 +173,9 @@ async def _stop_engine(engine: Engine, live_settings: LiveSettings) -> None:
         log.warning("daemon.stop_timed_out", timeout_s=total_timeout_s)
 
 
-async def _reload(live_settings: LiveSettings, read_config: ConfigReader, env: SystemEnv) -> None:
+async def _reload(
+    live_settings: LiveSettings, read_config: ConfigReader, env: SystemEnv, tls: ServerTls | None
+) -> None:
     """Apply the reloadable settings; if the new configuration is invalid, keep the current one."""
     notify_reloading()
     try:
@@ -178,6 +185,8 @@ async def _reload(live_settings: LiveSettings, read_config: ConfigReader, env: S
     else:
         live_settings.current = apply_reload(live_settings.current, new_config.settings)
         _set_up_logs(new_config)
+        if tls is not None:
+            tls.request_reload(new_config.access.tls)
         await _share_registry_settings(live_settings.current)
         log.info("daemon.reloaded")
         await publish_reload(env)

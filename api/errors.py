@@ -37,6 +37,16 @@ class Unauthenticated(SkepError):
     grpc = "UNAUTHENTICATED"
 
 
+class TooManyFailures(Unauthenticated):
+    """Authentication has failed too often for the client's address: 429, with Retry-After."""
+
+    http = 429
+
+    def __init__(self, reason: str, retry_after_s: int) -> None:
+        super().__init__(f"too many failed attempts, try again in {retry_after_s} s: {reason}")
+        self.retry_after_s = retry_after_s
+
+
 class Forbidden(SkepError):
     """The client lacks permission: 403."""
 

@@ -53,6 +53,7 @@ from manager.routes import (
     gateway,
     health,
     identity,
+    logins,
     logs,
     networks,
     nodes,
@@ -112,6 +113,7 @@ ROUTES = (
     gateway,
     health,
     identity,
+    logins,
     logs,
     networks,
     nodes,
@@ -156,6 +158,7 @@ async def run(
         on_ready=on_ready,
         stop=stop,
         access=manager_access.control,
+        get_authority=manager_access.source.get_authority,
     )
 
 

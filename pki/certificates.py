@@ -9,12 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from enum import StrEnum
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 from cryptography.x509.oid import NameOID
 
 from pki.errors import BadCertificate, BadSigningRequest
@@ -127,6 +129,35 @@ def is_ca(certificate: x509.Certificate) -> bool:
     except (x509.ExtensionNotFound, ValueError):
         return False
     return extension.value.ca
+
+
+def create_builder(
+    subject: x509.Name, key: CertificatePublicKeyTypes, not_before: datetime, not_after: datetime
+) -> x509.CertificateBuilder:
+    """Return a builder for a certificate with a random serial number."""
+    return (
+        x509.CertificateBuilder()
+        .subject_name(subject)
+        .public_key(key)
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(not_before)
+        .not_valid_after(not_after)
+    )
+
+
+def build_key_usage(*, can_sign_certificates: bool) -> x509.KeyUsage:
+    """Return the key usage of a CA, or of a certificate for TLS."""
+    return x509.KeyUsage(
+        digital_signature=True,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        key_cert_sign=can_sign_certificates,
+        crl_sign=can_sign_certificates,
+        encipher_only=False,
+        decipher_only=False,
+    )
 
 
 def new_csr(key: ec.EllipticCurvePrivateKey) -> bytes:

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import ssl
 
 from pki.channels import Credentials
+from process.memory_files import open_memory_file
 
 
 def load_credentials(context: ssl.SSLContext, credentials: Credentials) -> None:
     """Load a certificate into a TLS context without writing its key to disk."""
-    with os.fdopen(os.memfd_create("certificate", os.MFD_CLOEXEC), "wb") as file:
-        file.write(credentials.chain + credentials.key)
-        file.flush()
-        context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+    with open_memory_file(credentials.chain + credentials.key) as path:
+        context.load_cert_chain(path)

@@ -48,6 +48,10 @@ class AccessReplica:
         """The CA that signs users' certificates, in PEM; "" if there is none."""
         return self._documents.get(AUTHORITY_KEY, b"").decode()
 
+    def get_authority(self) -> str | None:
+        """Return `authority` while there is a policy; otherwise None."""
+        return None if self._policy is None else self.authority
+
     def get_policy(self) -> AccessPolicy | None:
         """Return the policy, or None."""
         return self._policy

@@ -1,8 +1,8 @@
 """Fast path ("shortcut") that forwards simple requests to the manager as raw bytes, without ASGI.
 
 This uses the connection pool of `ManagerHttp`. The manager proxy handles a request instead if it
-has a chunked or large body, is an upgrade or a stream, has an escaped path, finds no idle
-connection, or arrives while the local manager is unavailable.
+has a chunked or large body, is an upgrade or a stream, has an escaped path or an Authorization
+header, finds no idle connection, or arrives while the local manager is unavailable.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _SIMPLE_HEAD = re.compile(
     rb"(?:[-!#$%&'*+.^_`|~0-9A-Za-z]+:[^\r\n\0]*\r\n)*\r\n"
 )
 _UNSUPPORTED_HEADER = re.compile(
-    rb"\r\n(?:transfer-encoding|expect|upgrade|connection|te|trailer):", re.IGNORECASE
+    rb"\r\n(?:transfer-encoding|expect|upgrade|connection|te|trailer|authorization):", re.IGNORECASE
 )
 _LEGACY_SERVICE_POST = re.compile(rb"POST /v1\.0?[012]?[0-9]/services/")
 _CONTENT_LENGTH = re.compile(rb"\r\ncontent-length:[ \t]*([0-9]{1,6})[ \t]*(?=\r\n)", re.IGNORECASE)

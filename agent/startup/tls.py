@@ -10,7 +10,7 @@ from msgspec import UNSET
 
 from agent.startup.options import DaemonOptions
 from agent.startup.origin import Origin
-from api.http.listeners import TlsFiles
+from api.http.server_tls import TlsFiles
 
 DEFAULT_CERT_DIR = Path("/etc/skep")
 
@@ -34,6 +34,8 @@ def choose_tls(options: DaemonOptions, origin: Origin) -> tuple[TlsFiles | None,
     )
     if options.tlsverify is False and options.tls is not True and _is_missing(files.cert):
         return None, f"tlsverify: there is no certificate {files.cert}, so TCP has no TLS"
+    if options.tlsverify is True and not options.tlscacert and _is_missing(files.ca):
+        return replace(files, ca=None), ""  # only users who log in are admitted
     if options.tlsverify is UNSET and _is_missing(files.ca):
         reason = f"tls: there is no CA file {files.ca} to verify clients"
         if origin.allows_anonymous_tls:
@@ -42,7 +44,7 @@ def choose_tls(options: DaemonOptions, origin: Origin) -> tuple[TlsFiles | None,
                 'Skep 0.1.0: set tlscacert, or "tlsverify": false'
             )
         return replace(files, ca=None), (
-            f"{reason}, so the TCP port refuses all of them: set tlscacert, or "
+            f"{reason}, so the TCP port refuses all who have not logged in: set tlscacert, or "
             '"tlsverify": false to accept clients without a certificate'
         )
     return files, ""

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from api.access.grants import NO_POLICY, GrantIndex
-from api.access.identity import AccessSource, identify
+from api.access.identity import AccessSource, Identity, identify
 from api.access.operation import Reach
-from api.access.principal import PrincipalKind
+from api.access.principal import Principal, PrincipalKind
 from api.access.request import AccessRequest, OwnedObject
 from api.access.rights import AdminRequired, MissingRight, Rights
 from api.errors import Unauthenticated
@@ -46,6 +46,14 @@ class RoleCheck:
             request.rights = rights
             self._check(request, rights)
 
+    def is_authenticated(self, principal: Principal, now_s: float) -> bool:
+        """Return whether a principal is a known user."""
+        try:
+            self._identify(principal, now_s)
+        except Unauthenticated:
+            return False
+        return True
+
     def is_still_allowed(self, request: AccessRequest, now_s: float) -> bool:
         """Return whether the principal has kept the permissions with which a request began."""
         try:
@@ -59,11 +67,14 @@ class RoleCheck:
         stack = request.owned.stack
         return rights.get_permissions(stack).covers(request.rights.get_permissions(stack))
 
+    def _identify(self, principal: Principal, now_s: float) -> Identity:
+        if principal.credential_id and self._source.get_policy() is None:
+            raise Unauthenticated("this cluster has no access policy, so it accepts no logins")
+        return identify(principal, self._source, now_s)
+
     def _authenticate(self, request: AccessRequest, now_s: float) -> Rights:
         principal, index = request.principal, self.index
-        if index.policy is NO_POLICY and principal.credential_id:
-            raise Unauthenticated("this cluster has no access policy, so it accepts no logins")
-        identity = identify(principal, self._source, now_s)
+        identity = self._identify(principal, now_s)
         request.user, request.expires_s = identity.user, identity.expires_s
         if principal.kind is PrincipalKind.SERVICE:
             return index.get_service_rights(identity.user, principal.role, principal.scope)

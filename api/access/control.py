@@ -35,6 +35,10 @@ class Authorizer(Protocol):
         """Return whether the requests of a principal are checked now."""
         ...
 
+    def is_authenticated(self, principal: Principal) -> bool:
+        """Return whether a principal is a known user."""
+        ...
+
     def authorize(self, request: AccessRequest) -> None:
         """Return if the request is allowed. Errors: Forbidden, Unauthenticated, NotFound."""
         ...

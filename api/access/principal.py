@@ -41,6 +41,7 @@ class Principal(Struct, frozen=True, omit_defaults=True):
     groups:         a Unix user's groups, or a certificate's organizations.
     credential_id:  the digest of a login's certificate or of a token.
     role, scope:    the grant of a limited socket.
+    is_server_user: the Unix user also runs the server, as for a manager that runs without root.
     """
 
     kind: PrincipalKind
@@ -51,11 +52,12 @@ class Principal(Struct, frozen=True, omit_defaults=True):
     credential_id: str = ""
     role: str = ""
     scope: str = ""
+    is_server_user: bool = False
 
     @property
     def is_local_root(self) -> bool:
-        """Whether the kernel reported root as the peer of the API's socket."""
-        return self.uid == 0 and self.kind is PrincipalKind.UNIX_USER
+        """Whether the kernel reported root, or the server's own user, as the socket's peer."""
+        return (self.uid == 0 or self.is_server_user) and self.kind is PrincipalKind.UNIX_USER
 
     @property
     def author(self) -> str:

@@ -80,6 +80,17 @@ SKEP_OPERATIONS: Final = (
     Operation("WhoAmI", "GET /access/whoami", "inspect", "access", DAEMON | MANAGER_LOCAL, reach=SELF),
     Operation("CanI", "GET /access/can-i", "inspect", "access", DAEMON | MANAGER_LOCAL, reach=SELF),
 
+    Operation("Login", "POST /cluster/access/login", "create", "access", LEADER, reach=PUBLIC),
+    Operation("Logout", "POST /cluster/access/logout", "delete", "access", LEADER, reach=SELF),
+    Operation("UserList", "GET /cluster/access/users", "list", "access", MANAGER),
+    Operation("UserCreate", "POST /cluster/access/users", "create", "access", LEADER),
+    Operation("UserUpdate", "POST /cluster/access/users/{name:path}/update", "update", "access", LEADER),
+    Operation("UserRevoke", "POST /cluster/access/users/{name:path}/revoke", "delete", "access", LEADER),
+    Operation("UserDelete", "DELETE /cluster/access/users/{name:path}", "delete", "access", LEADER),
+    Operation("TokenCreate", "POST /cluster/access/tokens", "create", "access", LEADER, reach=SELF),
+    Operation("CredentialList", "GET /cluster/access/credentials", "list", "access", MANAGER, reach=SELF),
+    Operation("CredentialDelete", "DELETE /cluster/access/credentials/{id}", "delete", "access", LEADER, reach=SELF),
+
     Operation("TrustPolicyInspect", "GET /cluster/trust", "inspect", "cluster", MANAGER, reach=SHARED),
     Operation("TrustPolicyApply", "POST /cluster/trust", "update", "cluster", LEADER),
     Operation("TrustPolicyDelete", "DELETE /cluster/trust", "update", "cluster", LEADER),

@@ -22,7 +22,8 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from api.access.control import ALLOW_ALL, AccessControl, PageNotFound
 from api.access.request import AccessRequest
-from api.errors import Forbidden, InvalidArgument, SkepError
+from api.errors import Forbidden, InvalidArgument, SkepError, TooManyFailures
+from api.http.authentication import AuthenticationGate
 from api.http.bodies import BufferedResponse, EmptyResponse
 from api.http.dispatch import Dispatcher
 from api.http.hijack import get_connection
@@ -64,6 +65,8 @@ class Api(FastAPI):
             app = AccessMiddleware(app, self.access)
         for wrap in self._forwarders:
             app = wrap(app)
+        if self.access is not ALLOW_ALL:
+            app = AuthenticationGate(app, self.access)
         return ApiMiddleware(app)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -247,6 +250,8 @@ async def _send_error(send: Send, error: SkepError) -> None:
             (b"content-type", b"application/json"),
             (b"content-length", str(len(content)).encode()),
         ]
+    if isinstance(error, TooManyFailures):
+        headers.append((b"retry-after", str(error.retry_after_s).encode()))
     await send({"type": "http.response.start", "status": error.http, "headers": headers})
     await send({"type": "http.response.body", "body": content, "more_body": False})
 

@@ -56,6 +56,10 @@ class PolicyEnforcer:
             return False
         return principal.kind not in _TRUSTED_WITHOUT_POLICY or self.source.get_policy() is not None
 
+    def is_authenticated(self, principal: Principal) -> bool:
+        """Return whether a principal is a known user."""
+        return self.roles.is_authenticated(principal, self._now_s())
+
     def authorize(self, request: AccessRequest) -> None:
         """Return if the request is allowed. Errors: Forbidden, Unauthenticated, NotFound."""
         self.roles.authorize(request, self._now_s())

@@ -7,10 +7,10 @@ import grp
 import os
 import re
 import socket
-import ssl
 import stat
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import cache, partial
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
@@ -18,7 +18,7 @@ from typing import Any
 import structlog
 
 from api.errors import InvalidArgument, SkepError
-from api.trust import allow_partial_chain
+from api.http.server_tls import ServerTls, TlsFiles
 
 log = structlog.get_logger(__name__)
 
@@ -69,19 +69,6 @@ Address = UnixAddress | TcpAddress | InheritedAddress
 
 
 @dataclass(frozen=True, slots=True)
-class TlsFiles:
-    """The server's PEM files. With `verify`, clients must present a certificate signed by `ca`.
-
-    If `verify` is set without `ca`, all clients are rejected.
-    """
-
-    cert: Path
-    key: Path
-    ca: Path | None
-    verify: bool
-
-
-@dataclass(frozen=True, slots=True)
 class ListenerAccess:
     """Access control for listeners: the group of unix sockets, TLS files, and plain TCP.
 
@@ -98,7 +85,7 @@ class Listener:
     """A bound socket; `path` is its socket file, if it has one."""
 
     socket: socket.socket
-    tls: ssl.SSLContext | None = None
+    tls: ServerTls | None = None
     path: Path | None = None
 
     def unlink(self) -> None:
@@ -133,6 +120,7 @@ def listen(addresses: Sequence[Address], access: ListenerAccess) -> list[Listene
     Errors:  CannotListen naming the address.
     """
     listeners: list[Listener] = []
+    load_tls = cache(partial(_load_tls, access.tls))  # all ports share it, and only they need it
     try:
         for address in addresses:
             match address:
@@ -140,9 +128,9 @@ def listen(addresses: Sequence[Address], access: ListenerAccess) -> list[Listene
                     inherited = _inherit_by_path(address.path, access.group)
                     listeners.append(inherited or _listen_unix(address.path, access.group))
                 case TcpAddress():
-                    listeners.extend(_listen_tcp(address, access))
+                    listeners.extend(_listen_tcp(address, access, load_tls()))
                 case InheritedAddress():
-                    listeners.extend(_inherit_by_name(address.name, access))
+                    listeners.extend(_inherit_by_name(address.name, access, load_tls))
     except BaseException:
         for listener in listeners:
             listener.socket.close()
@@ -158,10 +146,16 @@ def socket_paths(listeners: Sequence[Listener]) -> tuple[str, ...]:
     return tuple(os.path.realpath(name) for name in names if isinstance(name, str) and name)
 
 
+def find_tls(listeners: Sequence[Listener]) -> ServerTls | None:
+    """Return the TLS settings that the ports share; None if there is no TLS port."""
+    return next((listener.tls for listener in listeners if listener.tls is not None), None)
+
+
 def check_access(addresses: Sequence[Address], access: ListenerAccess) -> None:
     """Check the group and the TLS files, without binding a socket. Errors: CannotListen."""
     for address in addresses:
         if isinstance(address, TcpAddress):
+            _load_tls(access.tls)
             _resolve_tcp(address, access)
         elif isinstance(address, UnixAddress) and access.group and not access.group.isdecimal():
             try:
@@ -224,21 +218,19 @@ def _chown_to_group(path: Path, group: str) -> None:
     os.chown(path, -1, gid)
 
 
-def _listen_tcp(address: TcpAddress, access: ListenerAccess) -> list[Listener]:
-    return _bind_all(*_resolve_tcp(address, access))
+def _listen_tcp(
+    address: TcpAddress, access: ListenerAccess, tls: ServerTls | None
+) -> list[Listener]:
+    return _bind_all(*_resolve_tcp(address, access), tls)
 
 
 def _resolve_tcp(
     address: TcpAddress, access: ListenerAccess
-) -> tuple[Sequence[tuple[Any, ...]], str, ssl.SSLContext | None]:
-    """Return the socket addresses, their display name, and the TLS context.
-
-    Errors:  CannotListen.
-    """
-    context = None if access.tls is None else build_tls_context(access.tls)
+) -> tuple[Sequence[tuple[Any, ...]], str]:
+    """Return the socket addresses and their display name. Errors: CannotListen."""
     port = address.port
     if port is None:
-        port = PLAIN_PORT if context is None else TLS_PORT
+        port = PLAIN_PORT if access.tls is None else TLS_PORT
     display_name = f"tcp://{address.host}:{port}"
     try:
         address_infos = socket.getaddrinfo(
@@ -246,10 +238,10 @@ def _resolve_tcp(
         )
     except OSError as error:
         raise CannotListen(f"cannot listen on {display_name}: {error.strerror or error}") from error
-    if context is None:
+    if access.tls is None:
         for *_, sockaddr in address_infos:
             _check_plain_tcp(str(sockaddr[0]), display_name, access)
-    return address_infos, display_name, context
+    return address_infos, display_name
 
 
 def _check_plain_tcp(host: str, display_name: str, access: ListenerAccess) -> None:
@@ -262,7 +254,7 @@ def _check_plain_tcp(host: str, display_name: str, access: ListenerAccess) -> No
 
 
 def _bind_all(
-    address_infos: Sequence[tuple[Any, ...]], display_name: str, context: ssl.SSLContext | None
+    address_infos: Sequence[tuple[Any, ...]], display_name: str, tls: ServerTls | None
 ) -> list[Listener]:
     listeners: list[Listener] = []
     for family, kind, protocol, _, sockaddr in address_infos:
@@ -278,7 +270,7 @@ def _bind_all(
             for listener in listeners:
                 listener.socket.close()
             raise CannotListen(f"cannot listen on {display_name}: {error.strerror}") from error
-        listeners.append(Listener(sock, context))
+        listeners.append(Listener(sock, tls))
     return listeners
 
 
@@ -306,7 +298,9 @@ def _inherit_by_path(path: Path, group: str) -> Listener | None:
     return None
 
 
-def _inherit_by_name(name: str, access: ListenerAccess) -> list[Listener]:
+def _inherit_by_name(
+    name: str, access: ListenerAccess, load_tls: Callable[[], ServerTls | None]
+) -> list[Listener]:
     """Return the sockets that systemd passed: all, or those with the name or number `name`."""
     listeners = []
     for fd, fd_name in _systemd_fds():
@@ -315,30 +309,19 @@ def _inherit_by_name(name: str, access: ListenerAccess) -> list[Listener]:
         inherited = socket.socket(fileno=fd)
         inherited.set_inheritable(False)
         is_tcp = inherited.family != socket.AF_UNIX
-        context = build_tls_context(access.tls) if is_tcp and access.tls else None
-        if is_tcp and context is None:
+        tls = load_tls() if is_tcp else None
+        if is_tcp and tls is None:
             host, port = inherited.getsockname()[:2]
             _check_plain_tcp(str(host), f"fd://{name} ({host}:{port})", access)
-        listeners.append(Listener(inherited, context))
+        listeners.append(Listener(inherited, tls))
     if not listeners:
         raise CannotListen(f"cannot listen on fd://{name}: no such socket was passed by systemd")
     return listeners
 
 
-def build_tls_context(files: TlsFiles) -> ssl.SSLContext:
-    """Return the server's context for TLS 1.2 or newer. Errors: CannotListen naming the files."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.options |= ssl.OP_NO_RENEGOTIATION
+def _load_tls(files: TlsFiles | None) -> ServerTls | None:
+    """Load the TLS files, if there are any. Errors: CannotListen naming the files."""
     try:
-        context.load_cert_chain(files.cert, files.key)
-        if files.verify:
-            if files.ca is not None:
-                context.load_verify_locations(files.ca)
-            context.verify_mode = ssl.CERT_REQUIRED
-            allow_partial_chain(context)
-    except (OSError, ssl.SSLError) as error:
-        raise CannotListen(
-            f"cannot use the TLS files {files.cert}, {files.key}, {files.ca}: {error}"
-        ) from error
-    return context
+        return None if files is None else ServerTls(files)
+    except OSError as error:
+        raise CannotListen(f"cannot use the TLS files {files}: {error}") from error

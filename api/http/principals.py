@@ -8,16 +8,13 @@ precedence over any that the client sent.
 from __future__ import annotations
 
 import os
-import pwd
-import socket
-import struct
 from collections.abc import Iterable
 from functools import lru_cache
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from starlette.types import Scope
 
+from api.access.credentials import AUTHORITY_NAME, compute_credential_id, find_bearer_token
 from api.access.principal import (
     SYSTEM,
     Principal,
@@ -27,6 +24,7 @@ from api.access.principal import (
 )
 from api.access.request import AccessRequest, Detail
 from api.http.hijack import get_connection
+from api.http.unix_peers import identify_unix_peer, is_unix_peer
 
 if TYPE_CHECKING:
     from api.access.rights import Rights
@@ -41,10 +39,10 @@ ACCESS_KEY: Final = "access"
 
 Header = tuple[bytes, bytes]
 
+AUTHORIZATION_HEADER: Final = b"authorization"
 _PRINCIPAL_HEADER = b"skep-principal"
 # Releases before 0.3.0 send and read only this header.
 _AUTHOR_HEADER = b"skep-author"
-_UCRED = struct.Struct("3i")
 
 
 def get_principal(scope: Scope) -> Principal:
@@ -128,41 +126,43 @@ def _parse_principal_headers(headers: list[Header]) -> Principal:
 
 
 def identify_peer(transport: Any) -> Principal:
-    """Return the principal at the other end of a connection."""
-    sock = transport.get_extra_info("socket")
-    if sock is not None and sock.family == socket.AF_UNIX:
-        _, uid = _read_peer_credentials(sock)
-        return Principal(PrincipalKind.UNIX_USER, f"{_user_name(uid)}@{socket.gethostname()}", uid)
+    """Return the principal at the other end of a connection. A Unix user has no groups yet."""
+    if is_unix_peer(transport):
+        return identify_unix_peer(transport)
     address = str((transport.get_extra_info("peername") or ("",))[0])
     certificate = transport.get_extra_info("peercert")
     if not certificate:
-        return Principal(PrincipalKind.ANONYMOUS, address, address=address)
-    names = {key: value for part in certificate.get("subject", ()) for key, value in part}
-    name = str(names.get("commonName", "a client with a certificate"))
-    return Principal(PrincipalKind.CERTIFICATE, name, address=address)
+        context = transport.get_extra_info("sslcontext")
+        must_log_in = context is not None and context.requires_login
+        kind = PrincipalKind.UNAUTHENTICATED if must_log_in else PrincipalKind.ANONYMOUS
+        return Principal(kind, address, address=address)
+    subject = certificate.get("subject", ())
+    name = ("a client with a certificate", *_list_attributes(subject, "commonName"))[-1]
+    if AUTHORITY_NAME in _list_attributes(certificate.get("issuer", ()), "commonName"):
+        der = transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
+        return Principal(
+            PrincipalKind.LOGIN, name, address=address, credential_id=compute_credential_id(der)
+        )
+    groups = _list_attributes(subject, "organizationName")
+    return Principal(PrincipalKind.CERTIFICATE, name, address=address, groups=groups)
 
 
-def peer_process_name(transport: Any) -> str:
-    """Return the name of a Unix socket's peer process, or "". The peer can forge this name."""
-    sock = transport.get_extra_info("socket")
-    if sock is None or sock.family != socket.AF_UNIX:
-        return ""
-    try:
-        pid, _ = _read_peer_credentials(sock)
-        name = Path(f"/proc/{pid}/comm").read_text(errors="replace")
-    except OSError:  # it has exited, or runs in another PID namespace
-        return ""
-    return name.strip()
+def take_bearer_token(scope: Scope) -> None:
+    """Remove a request's Authorization headers. On TCP, a token of Skep becomes its principal."""
+    headers: list[Header] = scope["headers"]
+    tokens = [find_bearer_token(value) for name, value in headers if name == AUTHORIZATION_HEADER]
+    headers[:] = [header for header in headers if header[0] != AUTHORIZATION_HEADER]
+    token = next(filter(None, tokens), None)
+    if token is not None and scope["client"] is not None:
+        address = scope["client"][0]
+        scope["state"][PRINCIPAL_KEY] = Principal(
+            PrincipalKind.TOKEN,
+            address,
+            address=address,
+            credential_id=compute_credential_id(token),
+        )
 
 
-def _read_peer_credentials(sock: socket.socket) -> tuple[int, int]:
-    """Return the process id and the user id of a Unix socket's peer."""
-    pid, uid, _ = _UCRED.unpack(sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size))
-    return pid, uid
-
-
-def _user_name(uid: int) -> str:
-    try:
-        return pwd.getpwuid(uid).pw_name
-    except KeyError:
-        return str(uid)
+def _list_attributes(name: Iterable[Iterable[tuple[str, str]]], key: str) -> tuple[str, ...]:
+    """Return the values of an attribute in a certificate's subject or issuer."""
+    return tuple(value for part in name for attribute, value in part if attribute == key)

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import re
 from enum import Enum, auto
-from functools import cached_property, lru_cache
+from functools import cached_property, lru_cache, partial
 from typing import Any
 
 import httptools
@@ -23,9 +23,15 @@ from api.access.principal import Principal
 from api.http.hangup import HangupWatch
 from api.http.header_case import CanonicalHeaderTransport
 from api.http.hijack import CONNECTION_EXTENSION
-from api.http.principals import BEHIND_DAEMON_KEY, identify_peer, peer_process_name
+from api.http.principals import (
+    AUTHORIZATION_HEADER,
+    BEHIND_DAEMON_KEY,
+    identify_peer,
+    take_bearer_token,
+)
 from api.http.raw_stream import RawStream
 from api.http.send_buffer import enlarge_send_buffer
+from api.http.unix_peers import is_unix_peer, peer_process_name, start_group_lookup
 
 HEAD_LIMIT_BYTES = 64 << 10
 READ_AHEAD_LIMIT_BYTES = 256 << 10
@@ -88,22 +94,31 @@ class HijackProtocol(HttpToolsProtocol):
         self._is_closing = False
         self._hangup_watch: HangupWatch | None = None
         self._head_timer: asyncio.TimerHandle | None = None
+        self._group_lookup: asyncio.Future[Principal] | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override] # as uvicorn's own
         """Prepare the socket, and start the timeout for the client's first request head."""
         super().connection_made(transport)
         if self.app_state.get(BEHIND_DAEMON_KEY):
             enlarge_send_buffer(transport)
+        if is_unix_peer(transport):
+            self._group_lookup = start_group_lookup(transport)
         self._head_timer = self.loop.call_later(HEAD_TIMEOUT_S, transport.abort)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Wake the tasks that wait for a disconnect."""
         self.disconnected.set()
+        if self._group_lookup is not None:
+            self._group_lookup.cancel()
         self._stop_watch_and_timer()
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
         """Pass the current request's bytes to the parser, and buffer the rest."""
+        if self._group_lookup is not None:
+            self.flow.pause_reading()
+            self._group_lookup.add_done_callback(partial(self._resume_after_lookup, data))
+            return
         self._unset_keepalive_if_required()
         while data and not self._is_closing and not self.transport.is_closing():
             match self.phase:
@@ -137,17 +152,22 @@ class HijackProtocol(HttpToolsProtocol):
     def on_headers_complete(self) -> None:
         """Start the request, with this connection in its scope."""
         self.scope["extensions"] = {CONNECTION_EXTENSION: self}  # type: ignore[dict-item] # an extension of ours
+        has_authorization = False
+        for name, value in self.headers:
+            if name == b"content-length":
+                self._remaining_body_bytes = int(value)
+            elif name == b"transfer-encoding":
+                self._is_chunked = True
+            elif name == AUTHORIZATION_HEADER:
+                has_authorization = True
+        if has_authorization:
+            take_bearer_token(self.scope)  # type: ignore[arg-type] # uvicorn's type for a scope
         super().on_headers_complete()
         self.cycle.transport = CanonicalHeaderTransport(self.transport)  # type: ignore[assignment] # it has the methods that uvicorn calls
         if self.wants_upgrade:
             # After a refused upgrade, the remaining bytes were meant as raw data, and must not
             # become a request.
             self.cycle.keep_alive = False
-        for name, value in self.headers:
-            if name == b"content-length":
-                self._remaining_body_bytes = int(value)
-            elif name == b"transfer-encoding":
-                self._is_chunked = True
 
     @cached_property
     def principal(self) -> Principal:
@@ -259,6 +279,13 @@ class HijackProtocol(HttpToolsProtocol):
         elif not partial_request and self._head_timer is not None:
             self._head_timer.cancel()
             self._head_timer = None
+
+    def _resume_after_lookup(self, data: bytes, lookup: asyncio.Future[Principal]) -> None:
+        if lookup.cancelled() or self.transport.is_closing():
+            return
+        self.principal, self._group_lookup = lookup.result(), None
+        self.flow.resume_reading()
+        self.data_received(data)
 
     def _start_body(self) -> None:
         if self._is_request_complete:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import ssl
 from collections.abc import Sequence
 from functools import partial
 
@@ -15,6 +14,7 @@ from uvicorn.server import ServerState
 from api.http.listeners import Listener
 from api.http.principals import BEHIND_DAEMON_KEY
 from api.http.protocol import HijackProtocol
+from api.http.server_tls import ServerTls
 from api.http.shortcut import Shortcut, ShortcutProtocol
 from api.http.tls import TlsProtocol
 
@@ -99,6 +99,6 @@ class ApiServer:
             return self._create_protocol(None)
         return ShortcutProtocol(self._config, self._state, {}, self._shortcut)
 
-    def _create_protocol(self, tls: ssl.SSLContext | None) -> asyncio.Protocol:
+    def _create_protocol(self, tls: ServerTls | None) -> asyncio.Protocol:
         http = HijackProtocol(self._config, self._state, self._request_state)
-        return http if tls is None else TlsProtocol(tls, http)
+        return http if tls is None else TlsProtocol(tls.get_context(), http)

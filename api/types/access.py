@@ -128,6 +128,7 @@ class Credential(Struct, frozen=True, kw_only=True):
 
     ID:       the SHA-256 of the token, or of the certificate in DER, in hex.
     Expires:  in seconds since the epoch, as is `Created`.
+    ParentID: the credential with which its user obtained it, and with which it is revoked.
     """
 
     ID: str
@@ -136,3 +137,4 @@ class Credential(Struct, frozen=True, kw_only=True):
     Created: int
     Expires: int
     Description: str = ""
+    ParentID: str = ""

@@ -12,6 +12,7 @@ from api.access.request import AccessRequest, OwnedObject
 from api.http.enforcer import PolicyEnforcer
 from api.types.access import AccessPolicy, Credential, User
 from manager.access.core.state import get_access_policy
+from manager.core.objects.access import ACCESS_SETTINGS_ID
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import ACCESS_SETTINGS, CREDENTIALS, USERS
 from manager.core.store.watch import WatchFilter
@@ -31,6 +32,12 @@ class StoreAccessSource:
     def get_policy(self) -> AccessPolicy | None:
         """Return the policy, or None."""
         return None if self.store is None else get_access_policy(self.store.view())
+
+    def get_authority(self) -> str | None:
+        """Return the users' CA in PEM; "" before the first login, and None without a policy."""
+        if self.store is None or self.get_policy() is None:
+            return None
+        return self.store.view().access_settings.require(ACCESS_SETTINGS_ID).authority_certificate
 
     def find_credential(self, credential_id: str) -> tuple[Credential, User] | None:
         """Return a credential and its user, or None."""

@@ -17,6 +17,8 @@ from manager.ports.issuer import RootKeyPair
 from pki.certificates import (
     CertificateRole,
     Identity,
+    build_key_usage,
+    create_builder,
     is_ca,
     is_issued_by,
     load_certificate,
@@ -98,11 +100,11 @@ class LocalIssuer:
             usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
         names = [x509.DNSName(identity.role), x509.DNSName(identity.node_id)]
         builder = (
-            _create_builder(
+            create_builder(
                 identity.subject(), key, now - _BACKDATE, _compute_expiry(now, validity, root)
             )
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-            .add_extension(_build_key_usage(can_sign_certificates=False), critical=True)
+            .add_extension(build_key_usage(can_sign_certificates=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
             .add_extension(x509.SubjectAlternativeName(names), critical=False)
         )
@@ -132,26 +134,13 @@ def _create_ca_builder(
     name: x509.Name, key: CertificatePublicKeyTypes, not_before: datetime, not_after: datetime
 ) -> x509.CertificateBuilder:
     return (
-        _create_builder(name, key, not_before, not_after)
+        create_builder(name, key, not_before, not_after)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        .add_extension(_build_key_usage(can_sign_certificates=True), critical=True)
+        .add_extension(build_key_usage(can_sign_certificates=True), critical=True)
         .add_extension(
             x509.SubjectKeyIdentifier.from_public_key(key),
             critical=False,
         )
-    )
-
-
-def _create_builder(
-    subject: x509.Name, key: CertificatePublicKeyTypes, not_before: datetime, not_after: datetime
-) -> x509.CertificateBuilder:
-    return (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .public_key(key)
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(not_before)
-        .not_valid_after(not_after)
     )
 
 
@@ -172,20 +161,6 @@ def _build_authority_key_id(issuer: x509.Certificate) -> x509.AuthorityKeyIdenti
             issuer.public_key()  # type: ignore[arg-type]  # a key that `validate_root` accepted
         )
     return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(extension.value)
-
-
-def _build_key_usage(*, can_sign_certificates: bool) -> x509.KeyUsage:
-    return x509.KeyUsage(
-        digital_signature=True,
-        content_commitment=False,
-        key_encipherment=False,
-        data_encipherment=False,
-        key_agreement=False,
-        key_cert_sign=can_sign_certificates,
-        crl_sign=can_sign_certificates,
-        encipher_only=False,
-        decipher_only=False,
-    )
 
 
 def _load_signing_key(pem: str) -> ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey:

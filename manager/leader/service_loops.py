@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from secrets import token_bytes
 
-from manager.core.store.tables import CONFIGS, SECRETS, Table
+from manager.core.store.tables import CONFIGS, CREDENTIALS, SECRETS, Table
 from manager.drain.loop import DrainLoop
 from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
@@ -67,6 +67,13 @@ def create_service_loops(
             lambda secret: is_generated(secret.spec),
             partial(_run_renewals, store, clock),
         ),
+        "credentials": partial(
+            run_on_demand,
+            store,
+            CREDENTIALS,
+            lambda _: True,
+            partial(_expire_credentials, store, clock),
+        ),
         "requests": RequestAnalysisLoop(store, clock, reports).run,
         "connections": ConnectionAnalysisLoop(store, clock, now_ns, connections, check_results).run,
         "results": RolloutResultLoop(store, clock, monitor).run,
@@ -79,6 +86,12 @@ async def _run_renewals(store: ReplicatedStore, clock: Clock) -> None:
     from manager.secrets.generate.loop import RenewalLoop  # noqa: PLC0415 - most clusters never need it
 
     await RenewalLoop(store, clock, token_bytes).run()
+
+
+async def _expire_credentials(store: ReplicatedStore, clock: Clock) -> None:
+    from manager.access.logins.loop import remove_expired_credentials  # noqa: PLC0415 - as above
+
+    await remove_expired_credentials(store, clock)
 
 
 async def _remove_old_versions(store: ReplicatedStore, clock: Clock, table: Table[T]) -> None:

@@ -11,10 +11,12 @@ from msgspec import Struct
 from starlette.types import ASGIApp
 
 from api.access.control import AccessControl
-from api.http.listeners import ListenerAccess, listen
+from api.http.listeners import ListenerAccess, find_tls, listen
+from api.http.server_tls import GetAuthority
 from manager.lifecycle.components import ManagerComponents
 from manager.server.listeners import (
     SwitchableApp,
+    follow_tls,
     listen_on_health_port,
     listen_on_socket,
     serve_http,
@@ -54,6 +56,7 @@ async def run_process(
     on_ready: Callable[[ReadyNotice], None],
     stop: asyncio.Event,
     access: AccessControl,
+    get_authority: GetAuthority,
     auto_unlock: AutoUnlock | None,
     on_unlock_attempt: Callable[[str], None],
 ) -> None:
@@ -89,6 +92,7 @@ async def run_process(
             if options.hosts:
                 docker_api = DockerApiApp(api, lambda: api.app is unlocker.app, access)
                 listeners = listen(options.hosts, ListenerAccess(tls=options.tls))
+                await stack.enter_async_context(follow_tls(find_tls(listeners), get_authority))
                 await stack.enter_async_context(serve_http(docker_api, listeners))
             on_ready(ReadyNotice(node_id, is_locked))
 

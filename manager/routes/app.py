@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from api.access.control import ALLOW_ALL, AccessControl
+from api.access.failures import FailureLimiter
 from api.http.app import Api
 from manager.core.objects.rollout import Rollout
 from manager.core.store.additions import FIELDS
@@ -23,6 +24,7 @@ class ManagerHttpApi(Api):
         access: AccessControl = ALLOW_ALL,
     ) -> None:
         super().__init__(access)
+        self.state.login_failures = FailureLimiter()
         self._store = store
         self.add_forwarder(
             lambda app: LeaderProxy(app, leadership, leader, self._has_rollout_history)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
+import signal
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -20,6 +22,7 @@ from api.http.listeners import (
     parse_address,
 )
 from api.http.server import ApiServer
+from api.http.server_tls import GetAuthority, ServerTls
 from manager.access.rpc import AccessService
 from manager.identity.rpc import IdentityService
 from manager.rpc.ca import CAService
@@ -72,6 +75,22 @@ async def serve_http(
         yield
     finally:
         await server.stop(_HTTP_GRACE_S)
+
+
+@asynccontextmanager
+async def follow_tls(tls: ServerTls | None, get_authority: GetAuthority) -> AsyncIterator[None]:
+    """Keep the API's TLS settings current while the block runs. SIGHUP reloads them at once."""
+    if tls is None:
+        yield
+        return
+    loop = asyncio.get_running_loop()
+    loop.add_signal_handler(signal.SIGHUP, tls.request_reload)
+    tls.start(get_authority)
+    try:
+        yield
+    finally:
+        await tls.stop()
+        loop.remove_signal_handler(signal.SIGHUP)
 
 
 def listen_on_socket(path: Path) -> list[Listener]:

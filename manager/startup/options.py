@@ -12,7 +12,8 @@ import msgspec
 
 from api.auto_unlock import AutoUnlockSettings
 from api.errors import InvalidArgument
-from api.http.listeners import Address, TcpAddress, TlsFiles, parse_address
+from api.http.listeners import Address, TcpAddress, parse_address
+from api.http.server_tls import TlsFiles
 from api.types.nodes import NodeDescription
 from api.types.swarm import SwarmInitRequest
 
@@ -216,8 +217,8 @@ def _parse_tls_files(
     certificate, key, ca = files
     if certificate is None and key is None and ca is None:
         return None
-    if certificate is None or key is None or ca is None:
-        parser.error("--tlscert, --tlskey and --tlscacert must be given together")
+    if certificate is None or key is None:
+        parser.error("--tlscert and --tlskey must be given together, also with --tlscacert")
     return TlsFiles(certificate, key, ca, verify=True)
 
 

@@ -21,11 +21,11 @@ from api.http.listeners import (
     CannotListen,
     ListenerAccess,
     TcpAddress,
-    TlsFiles,
     UnixAddress,
     listen,
 )
 from api.http.server import ApiServer
+from api.http.server_tls import TlsFiles
 from tests.api.sample import Sample
 from tests.api.served import parse_reply
 from tests.certificates import make_certificates

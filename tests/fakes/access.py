@@ -39,6 +39,9 @@ class FakeAuditLog:
     def is_enforced(self, principal: Principal) -> bool:
         return True
 
+    def is_authenticated(self, principal: Principal) -> bool:
+        return True
+
     def track(self, request: AccessRequest) -> Callable[[], None]:
         return lambda: None
 

@@ -22,7 +22,8 @@ from agent.adapters.manager_shortcut import ManagerShortcut
 from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
 from api.access.principal import SYSTEM, Principal, PrincipalKind, encode_principal
 from api.http.app import Api
-from api.http.listeners import TcpAddress, TlsFiles
+from api.http.listeners import TcpAddress
+from api.http.server_tls import TlsFiles
 from manager import wiring
 from manager.startup.options import InitConfig, ManagerOptions
 from process.tasks import race

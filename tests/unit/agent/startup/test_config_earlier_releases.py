@@ -12,7 +12,8 @@ import pytest
 from agent.startup import tls
 from agent.startup.config import DaemonConfig, read_config
 from agent.startup.origin import write_origin
-from api.http.listeners import build_tls_context, check_access
+from api.http.listeners import check_access
+from api.http.server_tls import ServerTls
 from client.main import main
 from engine.settings import LiveSettings
 from registry.hosts import RegistryHosts
@@ -58,7 +59,7 @@ def _start(directory: Path, keys: dict[str, Any], release: str = "new") -> Daemo
 
 
 def _needs_certificate(config: DaemonConfig) -> bool:
-    return build_tls_context(config.access.tls).verify_mode == ssl.CERT_REQUIRED
+    return ServerTls(config.access.tls).get_context().verify_mode == ssl.CERT_REQUIRED
 
 
 @pytest.mark.parametrize(
@@ -98,7 +99,7 @@ def test_lost_ca_file_does_not_open_port_again(tmp_path, tls_without_ca, certifi
 
     assert (_needs_certificate(verified), verified.warnings) == (True, ())
     assert _needs_certificate(lost)
-    assert build_tls_context(lost.access.tls).get_ca_certs() == []
+    assert ServerTls(lost.access.tls).get_context().get_ca_certs() == []
 
 
 @pytest.mark.parametrize(

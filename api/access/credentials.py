@@ -1,0 +1,24 @@
+"""Recognize the tokens and certificates that a cluster issues to its users."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Final
+
+TOKEN_PREFIX: Final = "skep_"  # noqa: S105 - not a password
+ONE_TIME_TOKEN_PREFIX: Final = f"{TOKEN_PREFIX}once_"
+AUTHORITY_NAME: Final = "Skep users"
+"""The common name of the users' CA. A certificate with this issuer is always a login's."""
+
+
+def compute_credential_id(content: bytes) -> str:
+    """Return the id of a token, or of a certificate in DER."""
+    return hashlib.sha256(content).hexdigest()
+
+
+def find_bearer_token(authorization: bytes) -> bytes | None:
+    """Return the token in an Authorization header; None unless it has Skep's prefix."""
+    scheme, _, token = authorization.partition(b" ")
+    token = token.strip()
+    is_own = scheme.lower() == b"bearer" and token.startswith(TOKEN_PREFIX.encode())
+    return token if is_own else None

@@ -1,0 +1,105 @@
+"""Requests and responses of logins, users and tokens. Times are in seconds since the epoch."""
+
+from __future__ import annotations
+
+from msgspec import Struct, field
+
+from api.types.access import CredentialKind
+
+
+class CertificateRequest(Struct, frozen=True, kw_only=True):
+    """The part of a login that asks for a certificate.
+
+    CSR:  a signing request in PEM, for a key on P-256.
+    TTL:  the certificate's lifetime in seconds; 0 for the default.
+    """
+
+    CSR: str
+    TTL: int = 0
+
+
+class TokenLoginRequest(CertificateRequest, frozen=True, kw_only=True):
+    """A login with a token or a one-time token."""
+
+    Token: str
+
+    def __repr__(self) -> str:
+        return "TokenLoginRequest()"  # omits the token
+
+
+class LoginResponse(Struct, frozen=True, kw_only=True):
+    """A user's new certificate, in PEM."""
+
+    Certificate: str
+    User: str
+    Expires: int
+    Warnings: list[str] = field(default_factory=list)
+
+
+class UserSpec(Struct, frozen=True, kw_only=True):
+    """A new user."""
+
+    Name: str
+    Groups: list[str] = field(default_factory=list)
+
+
+class GroupChange(Struct, frozen=True, kw_only=True):
+    """The groups that a user joins and leaves."""
+
+    Add: list[str] = field(default_factory=list)
+    Remove: list[str] = field(default_factory=list)
+
+
+class UserStatus(Struct, frozen=True, kw_only=True):
+    """A user, with the number of valid credentials. `Issuer` is set for a provider's user."""
+
+    ID: str
+    Name: str
+    Groups: list[str]
+    Issuer: str
+    Created: int
+    Credentials: int
+
+
+class TokenSpec(Struct, frozen=True, kw_only=True):
+    """A new token.
+
+    User:  "" for the sender of the request.
+    TTL:   its lifetime in seconds; 0 for the default.
+    """
+
+    User: str = ""
+    OneTime: bool = False
+    TTL: int = 0
+    Description: str = ""
+
+
+class TokenResponse(Struct, frozen=True, kw_only=True):
+    """A new token. The cluster keeps only its digest, `ID`."""
+
+    ID: str
+    Token: str
+    User: str
+    Expires: int
+    Warnings: list[str] = field(default_factory=list)
+
+    def __repr__(self) -> str:
+        return f"TokenResponse(ID={self.ID!r})"  # omits the token
+
+
+class CredentialStatus(Struct, frozen=True, kw_only=True):
+    """A valid token or certificate."""
+
+    ID: str
+    Kind: CredentialKind
+    User: str
+    Created: int
+    Expires: int
+    Description: str
+    ParentID: str
+
+
+class AccessChangeResponse(Struct, frozen=True, kw_only=True):
+    """The result of a change. The warnings name the nodes that it has not reached."""
+
+    Warnings: list[str] = field(default_factory=list)

@@ -1,0 +1,1 @@
+"""Users, their tokens, and the logins that give them certificates."""

@@ -1,0 +1,115 @@
+"""Operations on users and tokens. Each write returns once the nodes have it, or with warnings."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable
+from typing import Final
+
+from api.access.credentials import ONE_TIME_TOKEN_PREFIX, TOKEN_PREFIX, compute_credential_id
+from api.errors import InvalidArgument
+from api.ids import new_object_id
+from api.types.logins import (
+    AccessChangeResponse,
+    CredentialStatus,
+    GroupChange,
+    TokenResponse,
+    TokenSpec,
+    UserSpec,
+    UserStatus,
+)
+from manager.access.core.state import get_access_policy
+from manager.access.logins.core import users
+from manager.access.logins.core.credentials import NS_PER_S, list_credentials, revoke_credential
+from manager.access.logins.core.tokens import (
+    Caller,
+    add_token,
+    find_revocable_credential,
+    list_valid_credentials,
+)
+from manager.access.propagation import wait_for_nodes
+from manager.cluster.env import ClusterEnv
+from manager.core.store.transaction import Transaction
+
+_TOKEN_BYTES: Final = 32
+_NO_POLICY_WARNING: Final = "the token works only once the cluster has an access policy"
+
+
+def list_users(env: ClusterEnv) -> list[UserStatus]:
+    """Return all users, by name."""
+    view, now_s = env.store.view(), env.store.now_ns() // NS_PER_S
+    statuses = (
+        UserStatus(
+            ID=stored.id,
+            Name=stored.user.Name,
+            Groups=stored.user.Groups,
+            Issuer=stored.user.Issuer,
+            Created=stored.meta.created_ns // NS_PER_S,
+            Credentials=sum(c.Expires > now_s for c in list_credentials(view, stored.id)),
+        )
+        for stored in view.users.scan()
+    )
+    return sorted(statuses, key=lambda status: status.Name)
+
+
+async def create_user(env: ClusterEnv, spec: UserSpec) -> None:
+    """Add a user. Errors: InvalidArgument, Conflict."""
+    user_id = new_object_id()
+    await env.store.update(lambda tx: users.create_user(tx, user_id, spec))
+
+
+async def update_user(env: ClusterEnv, name: str, change: GroupChange) -> AccessChangeResponse:
+    """Change a user's groups. Errors: NotFound, InvalidArgument."""
+    return await _apply(
+        env, lambda tx: users.change_groups(tx, users.require_user(tx, name), change)
+    )
+
+
+async def revoke_user(env: ClusterEnv, name: str) -> AccessChangeResponse:
+    """Revoke all credentials of a user. Errors: NotFound."""
+    return await _apply(env, lambda tx: users.revoke_user(tx, users.require_user(tx, name)))
+
+
+async def remove_user(env: ClusterEnv, name: str) -> AccessChangeResponse:
+    """Remove a user, with the credentials and grants. Errors: NotFound."""
+    return await _apply(env, lambda tx: users.remove_user(tx, users.require_user(tx, name)))
+
+
+async def create_token(env: ClusterEnv, caller: Caller, spec: TokenSpec) -> TokenResponse:
+    """Return a new token, and store its digest. Errors: as `add_token`."""
+    prefix = ONE_TIME_TOKEN_PREFIX if spec.OneTime else TOKEN_PREFIX
+    token = prefix + secrets.token_hex(_TOKEN_BYTES)
+    token_id = compute_credential_id(token.encode())
+    credential, user = await env.store.update(lambda tx: add_token(tx, caller, spec, token_id))
+    if get_access_policy(env.store.view()) is None:
+        warnings = [_NO_POLICY_WARNING]
+    else:  # only the leader checks one-time tokens
+        warnings = [] if spec.OneTime else await wait_for_nodes(env)
+    return TokenResponse(
+        ID=token_id, Token=token, User=user.Name, Expires=credential.Expires, Warnings=warnings
+    )
+
+
+def list_tokens(env: ClusterEnv, caller: Caller, user_name: str) -> list[CredentialStatus]:
+    """Return valid tokens and certificates. Errors: NotFound, AdminRequired."""
+    now_s = env.store.now_ns() // NS_PER_S
+    return list_valid_credentials(env.store.view(), caller, user_name, now_s)
+
+
+async def revoke(env: ClusterEnv, caller: Caller, prefix: str) -> AccessChangeResponse:
+    """Revoke a token or certificate by its id. Errors: NotFound, InvalidArgument."""
+    return await _apply(
+        env, lambda tx: revoke_credential(tx, find_revocable_credential(tx, caller, prefix))
+    )
+
+
+async def log_out(env: ClusterEnv, caller: Caller) -> AccessChangeResponse:
+    """Revoke the caller's own credential. Errors: InvalidArgument if it used none."""
+    if not caller.credential_id:
+        raise InvalidArgument("this client has not logged in, so there is nothing to revoke")
+    return await revoke(env, caller, caller.credential_id)
+
+
+async def _apply(env: ClusterEnv, change: Callable[[Transaction], None]) -> AccessChangeResponse:
+    await env.store.update(change)
+    return AccessChangeResponse(Warnings=await wait_for_nodes(env))
