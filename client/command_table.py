@@ -93,6 +93,21 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("network doctor", "client.commands.doctor:NETWORK_DOCTOR", "compare a node's overlay networks with the managers' state"),
     ),
     "Share the swarm": (
+        Entry("login", "client.commands.login:LOGIN", "log in to a cluster, and write a Docker context"),
+        Entry("logout", "client.commands.login:LOGOUT", "revoke a login, and remove its context"),
+
+        Entry("user", "", "manage the users who log in"),
+        Entry("user create", "client.commands.user:CREATE", "create a user"),
+        Entry("user ls", "client.commands.user:LS", "list the users"),
+        Entry("user update", "client.commands.user:UPDATE", "change a user's groups"),
+        Entry("user revoke", "client.commands.user:REVOKE", "revoke all tokens and certificates of users"),
+        Entry("user rm", "client.commands.user:RM", "remove users, with their credentials and grants"),
+
+        Entry("token", "", "manage tokens, and the certificates of logins"),
+        Entry("token create", "client.commands.token:CREATE", "create a token that expires"),
+        Entry("token ls", "client.commands.token:LS", "list the valid tokens and certificates"),
+        Entry("token rm", "client.commands.token:RM", "revoke tokens or certificates"),
+
         Entry("auth", "", "show who you are, and what you may do"),
         Entry("auth whoami", "client.commands.auth:WHOAMI", "show your name, groups and grants"),
         Entry("auth can-i", "client.commands.auth:CAN_I", "tell whether you have a right"),

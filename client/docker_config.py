@@ -15,6 +15,8 @@ from api.types.registry import AuthConfig
 
 T = TypeVar("T")
 
+DEFAULT_CONTEXT = "default"
+
 
 class DockerConfig(Struct, frozen=True, rename="camel"):
     """The keys of config.json that `skep` uses."""
@@ -52,7 +54,15 @@ def get_config_dir(args: argparse.Namespace) -> Path:
 
 def read_config(config_dir: Path) -> DockerConfig:
     """Return config.json, which need not exist. Errors: InvalidArgument if it is damaged."""
-    return _read_json(config_dir / "config.json", DockerConfig) or DockerConfig()
+    return read_json(config_dir / "config.json", DockerConfig) or DockerConfig()
+
+
+def get_context_dirs(config_dir: Path, name: str) -> tuple[Path, Path]:
+    """Return the directories of a context's metadata and of its TLS files."""
+    import hashlib  # noqa: PLC0415 - slow to import
+
+    contexts, digest = config_dir / "contexts", hashlib.sha256(os.fsencode(name)).hexdigest()
+    return contexts / "meta" / digest, contexts / "tls" / digest
 
 
 def read_context(config_dir: Path, name: str) -> tuple[ContextEndpoint, Path]:
@@ -60,25 +70,23 @@ def read_context(config_dir: Path, name: str) -> tuple[ContextEndpoint, Path]:
 
     Errors:  NotFound; InvalidArgument if the context is damaged.
     """
-    import hashlib  # noqa: PLC0415 - slow to import
-
-    contexts, digest = config_dir / "contexts", hashlib.sha256(os.fsencode(name)).hexdigest()
-    metadata = _read_json(contexts / "meta" / digest / "meta.json", _ContextMetadata)
+    meta_dir, tls_dir = get_context_dirs(config_dir, name)
+    metadata = read_json(meta_dir / "meta.json", _ContextMetadata)
     if metadata is None:
         raise NotFound(
             f'context "{name}" does not exist in {config_dir}: choose one from `docker context ls`'
         )
-    return metadata.Endpoints.docker, contexts / "tls" / digest / "docker"
+    return metadata.Endpoints.docker, tls_dir / "docker"
 
 
 def list_context_names(config_dir: Path) -> list[str]:
     """Return the names of all contexts. Errors: InvalidArgument if one is damaged."""
     files = config_dir.glob("contexts/meta/*/meta.json")
-    contexts = filter(None, (_read_json(file, dict[str, object]) for file in files))
-    return ["default", *sorted(str(context.get("Name")) for context in contexts)]
+    contexts = filter(None, (read_json(file, dict[str, object]) for file in files))
+    return [DEFAULT_CONTEXT, *sorted(str(context.get("Name")) for context in contexts)]
 
 
-def _read_json(file: Path, content_type: type[T]) -> T | None:
+def read_json(file: Path, content_type: type[T]) -> T | None:
     """Return a file's content; None if the file is missing or empty."""
     try:
         content = file.read_bytes().removeprefix(b"\xef\xbb\xbf").strip()

@@ -19,6 +19,7 @@ import msgspec
 from api.errors import InvalidArgument, SkepError, Unavailable
 from client.connection.resolve import resolve_endpoint
 from client.connection.stream import DaemonStream, suggest_tls_setting
+from client.connection.token import build_token_headers
 from client.connection.transport import RelayNotFound
 from client.core.endpoint import Endpoint
 
@@ -59,8 +60,10 @@ class ApiClient:
              another SkepError if a retry cannot help, as with a wrong certificate.
     """
 
-    def __init__(self, endpoint: Endpoint) -> None:
+    def __init__(self, endpoint: Endpoint, headers: Mapping[str, str] | None = None) -> None:
+        """Create a client that adds `headers` to each request."""
         self.endpoint = endpoint
+        self._headers = headers or {}
         self._ssh_relay = "docker"
         self._idle: tuple[DaemonStream, float] | None = None
         """The connection of the last request, and when it ended. It saves a handshake or login."""
@@ -152,7 +155,7 @@ class ApiClient:
         self, method: str, path: str, options: RequestOptions, *, is_upgrade: bool = False
     ) -> tuple[DaemonStream, HTTPResponse]:
         """Send a request, and read the head of its response."""
-        request = _encode_request(self.endpoint, method, path, options)
+        request = _encode_request(self.endpoint, method, path, options, self._headers)
         timeout_s = options.get("timeout_s", _default_timeout_s.get())
         stream = None if is_upgrade else self._swap_idle(None)
         while True:
@@ -207,7 +210,8 @@ class ApiClient:
 
 def connect(args: argparse.Namespace) -> ApiClient:
     """Return a client for the daemon that the command line and Docker's settings choose."""
-    return ApiClient(resolve_endpoint(args))
+    endpoint = resolve_endpoint(args)
+    return ApiClient(endpoint, build_token_headers(endpoint))
 
 
 @atexit.register
@@ -240,7 +244,13 @@ def read_chunks(response: HTTPResponse) -> Iterator[bytes]:
         raise IncompleteRead(b"", response.length)
 
 
-def _encode_request(endpoint: Endpoint, method: str, path: str, options: RequestOptions) -> bytes:
+def _encode_request(
+    endpoint: Endpoint,
+    method: str,
+    path: str,
+    options: RequestOptions,
+    own_headers: Mapping[str, str],
+) -> bytes:
     body = options.get("body")
     content = (
         body if isinstance(body, bytes) else b"" if body is None else msgspec.json.encode(body)
@@ -251,6 +261,7 @@ def _encode_request(endpoint: Endpoint, method: str, path: str, options: Request
         "User-Agent": "skep",
         "Content-Type": "application/json",
         "Content-Length": str(len(content)),
+        **own_headers,
         **options.get("headers", {}),
     }
     query = _encode_query(options.get("query", {}))

@@ -15,9 +15,13 @@ from pathlib import Path
 from api.errors import InvalidArgument
 from client.command import UsageError
 from client.core.endpoint import Endpoint, TlsFiles, parse_endpoint
-from client.docker_config import get_config_dir, get_default_config_dir, read_config, read_context
-
-_DEFAULT_CONTEXT = "default"
+from client.docker_config import (
+    DEFAULT_CONTEXT,
+    get_config_dir,
+    get_default_config_dir,
+    read_config,
+    read_context,
+)
 
 
 def resolve_endpoint(args: argparse.Namespace) -> Endpoint:
@@ -25,28 +29,30 @@ def resolve_endpoint(args: argparse.Namespace) -> Endpoint:
 
     Errors:  SkepError. A missing or damaged context never leads to the local daemon.
     """
-    context = _choose_context(args)
-    if context != _DEFAULT_CONTEXT:
-        return _read_context_endpoint(get_config_dir(args), context)
+    context = choose_context(args)
+    if context != DEFAULT_CONTEXT:
+        return read_context_endpoint(get_config_dir(args), context)
     address = os.environ.get("DOCKER_HOST", "") if args.host is None else args.host
     return parse_endpoint(address, _choose_tls_files(args))
 
 
-def _choose_context(args: argparse.Namespace) -> str:
+def choose_context(args: argparse.Namespace) -> str:
+    """Return the name of the context that applies. Errors: SkepError."""
     if args.context:
         if args.host is not None:
             raise UsageError("conflicting options: either specify --host or --context, not both")
         return str(args.context)
     if args.host is not None or os.environ.get("DOCKER_HOST"):
-        return _DEFAULT_CONTEXT
+        return DEFAULT_CONTEXT
     return (
         os.environ.get("DOCKER_CONTEXT")
         or read_config(get_config_dir(args)).current_context
-        or _DEFAULT_CONTEXT
+        or DEFAULT_CONTEXT
     )
 
 
-def _read_context_endpoint(config_dir: Path, name: str) -> Endpoint:
+def read_context_endpoint(config_dir: Path, name: str) -> Endpoint:
+    """Return the daemon of a context. Errors: NotFound, InvalidArgument."""
     daemon, tls_dir = read_context(config_dir, name)
     if not daemon.Host.strip():
         raise InvalidArgument(

@@ -109,6 +109,11 @@ class TlsTransport:
             return Unauthenticated(
                 f"cannot verify the certificate of {self._endpoint}: {error.verify_message}"
             )
+        if "alert certificate expired" in reason:
+            return Unauthenticated(
+                f"{self._endpoint} refuses the client certificate, which has expired: if it comes "
+                "from `skep login`, log in again"
+            )
         if "alert" in reason and ("certificate" in reason or "unknown ca" in reason):
             return Unauthenticated(
                 f"{self._endpoint} needs a client certificate from its authority: {reason}"

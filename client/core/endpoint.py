@@ -48,7 +48,9 @@ class Endpoint(Struct, frozen=True):
         return f"{self.scheme}://{user}{self.authority}{self.path}"
 
 
-def parse_endpoint(address: str, tls: TlsFiles | None = None) -> Endpoint:
+def parse_endpoint(
+    address: str, tls: TlsFiles | None = None, default_port: int = _DEFAULT_TCP_PORT
+) -> Endpoint:
     """Parse an address; without a scheme, it is TCP. Only TCP uses `tls`.
 
     Errors:  InvalidArgument. The message omits the address if it may contain a password.
@@ -75,5 +77,5 @@ def parse_endpoint(address: str, tls: TlsFiles | None = None) -> Endpoint:
         host = url.netloc.rpartition("@")[2].lstrip("[")[: len(host)]
         return Endpoint("ssh", host, port, path, user)
     if scheme == "tcp" and not user and not rest.startswith("/"):
-        return Endpoint("tcp", host or "localhost", port or _DEFAULT_TCP_PORT, path, tls=tls)
+        return Endpoint("tcp", host or "localhost", port or default_port, path, tls=tls)
     raise invalid

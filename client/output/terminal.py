@@ -65,6 +65,12 @@ def print_warning(text: str) -> None:
     print_error(f"{colored('Warning:', 'yellow')} {text}")
 
 
+def print_warnings(texts: Iterable[str]) -> None:
+    """Write a server's warnings to the standard error."""
+    for text in texts:
+        print_warning(text)
+
+
 def print_error(text: str) -> None:
     """Write a message of one or more lines to the standard error."""
     print_lines(text.split("\n"), sys.stderr)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.cluster.access import add_tls_ports
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan, start_all
 from tests.integration.cluster.services import load_busybox
 from tests.integration.cluster.swarm import create_swarm
@@ -50,10 +51,13 @@ def swarm(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """Provide one swarm, with the busybox image loaded, to all tests of a module.
 
     The module may set HOSTS (default 3), MANAGERS (default 1; the first hosts) and HEARTBEAT
-    (default 5s, so that a restarted agent is back before its node is marked down).
+    (default 5s, so that a restarted agent is back before its node is marked down). With HAS_TLS,
+    each host has a TLS port for users who log in.
     """
     module = request.module
     with hosts_on_a_lan(getattr(module, "HOSTS", 3)) as hosts:
+        if getattr(module, "HAS_TLS", False):
+            add_tls_ports(hosts)
         managers = getattr(module, "MANAGERS", 1)
         create_swarm(hosts, managers, heartbeat=getattr(module, "HEARTBEAT", "5s"))
         load_busybox(hosts)

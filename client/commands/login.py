@@ -1,0 +1,234 @@
+"""`skep login` and `skep logout`: get a certificate into a Docker context, and revoke it."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import sys
+import time
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from api.errors import Conflict, InvalidArgument, NotFound, SkepError
+from api.types.logins import (
+    AccessChangeResponse,
+    CertificateRequest,
+    LoginResponse,
+    TokenLoginRequest,
+)
+from client.command import Command, UsageError
+from client.connection.api_client import ApiClient, ErrorResponse
+from client.connection.resolve import choose_context, read_context_endpoint
+from client.connection.token import TOKEN_VARIABLE, check_token, read_token_variable
+from client.core.endpoint import Endpoint, TlsFiles, parse_endpoint
+from client.docker_config import DEFAULT_CONTEXT, get_config_dir
+from client.exit_codes import ExitCode
+from client.login.contexts import LoginContext, LoginRecord
+from client.login.keys import create_key_and_request
+from client.output.terminal import print_lines, print_warnings
+from client.times import format_unix_time, parse_lifetime_s
+
+_TLS_PORT = 2376
+_MAX_TOKEN_CHARS = 1024
+
+
+def _add_login_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "address",
+        metavar="ADDRESS",
+        nargs="?",
+        help="a manager's TLS port, as HOST[:PORT] (default: that of the last login)",
+    )
+    parser.add_argument(
+        "--token-stdin", action="store_true", help="read the token from the standard input"
+    )
+    parser.add_argument(
+        "--ttl",
+        type=parse_lifetime_s,
+        default=0,
+        metavar="DURATION",
+        help="lifetime of the certificate, at most 24h (default: 12h)",
+    )
+    parser.add_argument("--use", action="store_true", help="make the context the current one")
+    parser.add_argument(
+        "--force", action="store_true", help="replace another context with the same name"
+    )
+
+
+def _log_in(args: argparse.Namespace) -> int:
+    context, endpoint, previous = _choose_target(args)
+    ca_file = _choose_ca_file(args, context if previous.Host else None)
+    ca = _read_ca(ca_file)
+    context.check_writable()
+    # The old certificate is not presented, since it may have expired.
+    api = ApiClient(replace(endpoint, tls=TlsFiles(should_verify=True, ca=ca_file)))
+    key, csr = create_key_and_request()
+    request = CertificateRequest(CSR=csr, TTL=args.ttl)
+    response, provider = _request_certificate(api, args, request, previous)
+    login = LoginRecord(str(endpoint), response.User, response.Expires, provider)
+    context.write(login, key, response.Certificate, ca)
+    if args.use:
+        context.make_current()
+    print_warnings(response.Warnings)
+    print_lines(_describe_login(args, context, login))
+    return ExitCode.OK
+
+
+def _request_certificate(
+    api: ApiClient, args: argparse.Namespace, request: CertificateRequest, previous: LoginRecord
+) -> tuple[LoginResponse, str]:
+    """Prove the user's identity; return the certificate, and the provider if one was used."""
+    del previous
+    body = TokenLoginRequest(CSR=request.CSR, TTL=request.TTL, Token=_read_token(args))
+    return api.post("/cluster/access/login", LoginResponse, body=body), ""
+
+
+def _read_token(args: argparse.Namespace) -> str:
+    if args.token_stdin:
+        token, source = sys.stdin.readline(_MAX_TOKEN_CHARS).strip(), "the standard input"
+    elif token := read_token_variable():
+        source = TOKEN_VARIABLE
+    elif sys.stdin.isatty():
+        token, source = _prompt_for_token(), "the input"
+    else:
+        raise UsageError(
+            f"there is no terminal to ask for a token: use --token-stdin or {TOKEN_VARIABLE}"
+        )
+    check_token(token, source)
+    return token
+
+
+def _prompt_for_token() -> str:
+    import getpass  # noqa: PLC0415 - rarely needed
+
+    try:
+        return getpass.getpass("Token: ").strip()
+    except EOFError:
+        return ""
+
+
+def _choose_target(args: argparse.Namespace) -> tuple[LoginContext, Endpoint, LoginRecord]:
+    """Return the context to write, the manager, and the login that this one renews (or a blank)."""
+    if args.address and args.host:
+        raise UsageError("name the manager once: either as ADDRESS or with --host")
+    address = args.address or args.host
+    if not address:
+        context, previous = _find_login(args, "name a manager: `skep login ADDRESS`")
+        return context, _parse_address(previous.Host), previous
+    endpoint = _parse_address(address)
+    name = args.context or re.sub(r"[^a-zA-Z0-9.-]+", "-", endpoint.host).strip("-")
+    context = LoginContext(get_config_dir(args), name)
+    login = context.read_login()
+    if login is not None and login.Host == str(endpoint):
+        return context, endpoint, login
+    if context.exists() and not args.force:
+        raise Conflict(
+            f'the context "{name}" exists, and is no login at {endpoint}: choose another name '
+            "with --context, or replace it with --force"
+        )
+    return context, endpoint, LoginRecord()
+
+
+def _find_login(args: argparse.Namespace, advice: str) -> tuple[LoginContext, LoginRecord]:
+    name = choose_context(args)
+    context = None if name == DEFAULT_CONTEXT else LoginContext(get_config_dir(args), name)
+    login = None if context is None else context.read_login()
+    if context is None or login is None:
+        raise NotFound(f'`skep login` did not create the context "{name}": {advice}')
+    return context, login
+
+
+def _parse_address(address: str) -> Endpoint:
+    endpoint = parse_endpoint(address, default_port=_TLS_PORT)
+    if endpoint.scheme != "tcp":
+        raise UsageError("a login needs a TLS port: over a socket or ssh, you are your Unix user")
+    return endpoint
+
+
+def _choose_ca_file(args: argparse.Namespace, renewed: LoginContext | None) -> Path | None:
+    """Return the file of the CAs that verify the manager; None for the system's CAs."""
+    if args.tlscacert:
+        return Path(args.tlscacert)
+    directory = renewed.tls_dir if renewed else os.environ.get("DOCKER_CERT_PATH")
+    return Path(directory, "ca.pem") if directory and Path(directory, "ca.pem").exists() else None
+
+
+def _read_ca(file: Path | None) -> bytes | None:
+    try:
+        return None if file is None else file.read_bytes()
+    except OSError as error:
+        raise InvalidArgument(f"cannot read {file}: {error.strerror}") from error
+
+
+def _describe_login(
+    args: argparse.Namespace, context: LoginContext, login: LoginRecord
+) -> list[str]:
+    lines = [f"Logged in to {login.Host} as {login.User} until {format_unix_time(login.Expires)}."]
+    args.context = args.host = None
+    if choose_context(args) == context.name:
+        return lines
+    if os.environ.get("DOCKER_HOST") or os.environ.get("DOCKER_CONTEXT"):
+        return [*lines, f"To use it: unset DOCKER_HOST; export DOCKER_CONTEXT={context.name}"]
+    return [*lines, f"To use it: docker context use {context.name}"]
+
+
+def _add_logout_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--force",
+        action="store_true",
+        help="remove the context even if its certificate cannot be revoked",
+    )
+
+
+def _log_out(args: argparse.Namespace) -> int:
+    context, login = _find_login(args, "name the login with --context")
+    try:
+        if login.Expires > time.time():
+            _revoke(read_context_endpoint(get_config_dir(args), context.name))
+    except SkepError as error:
+        reason = f"the certificate is not revoked: {error.message}"
+        if not args.force:
+            raise SkepError(
+                f"{reason}\nTry again, or remove only the context with --force."
+            ) from error
+        print_warnings([reason])
+    context.remove()
+    print_lines([f'Logged out of {login.Host}, and removed the context "{context.name}".'])
+    return ExitCode.OK
+
+
+def _revoke(endpoint: Endpoint) -> None:
+    try:
+        print_warnings(
+            ApiClient(endpoint).post("/cluster/access/logout", AccessChangeResponse).Warnings
+        )
+    except ErrorResponse as error:
+        if error.http_status != 401:  # it is revoked already
+            raise
+
+
+LOGIN = Command(
+    description="Log in to a cluster, and write a Docker context with a short-lived certificate. "
+    "docker, compose, buildx and skep then work with that context. The private key never leaves "
+    "this machine.\n\n"
+    f"The token comes from --token-stdin, the variable {TOKEN_VARIABLE}, or a prompt. The context "
+    "has the manager's host name, unless --context gives another. --tlscacert FILE names the CA "
+    "that verifies the manager, instead of the system's CAs. Without an address, the command "
+    "renews the login of the current context.",
+    examples=(
+        "skep login node1 --tlscacert ca.pem --context prod --use",
+        "skep login node1:2376 --token-stdin < token.txt",
+        "skep login",
+    ),
+    add_arguments=_add_login_arguments,
+    run=_log_in,
+)
+LOGOUT = Command(
+    description="Revoke the certificate of a login, and remove its Docker context. Tokens that "
+    "were created with the certificate are revoked too.",
+    examples=("skep logout", "skep logout --context prod"),
+    add_arguments=_add_logout_arguments,
+    run=_log_out,
+)
