@@ -28,7 +28,7 @@ from api.access.request import AccessRequest, OwnedObject
 from api.errors import SkepError
 from api.http.app import Api, build_default_headers
 from api.http.enforcer import PolicyEnforcer
-from api.http.listeners import Listener, find_tls, listen, socket_paths
+from api.http.listeners import Listener, listen, socket_paths
 from api.http.server import ApiServer
 from api.http.server_tls import ServerTls
 from engine.settings import LiveSettings, Settings
@@ -132,15 +132,13 @@ async def _serve(
     # Objects created at startup live until exit, so the garbage collector can skip them.
     gc.collect()
     gc.freeze()
-    if (tls := find_tls(listeners)) is not None:
-        tls.start(swarm.access.get_authority)
-    await server.start()
+    await server.start(swarm.access.get_authority)
     await metrics_server.start()
     log.info("daemon.ready", hosts=[str(address) for address in config.addresses])
     notify("READY=1")
     engine.containers.trust.preload()
     while await signals.get() == signal.SIGHUP:
-        await _reload(live_settings, read_config, engine.system, tls)
+        await _reload(live_settings, read_config, engine.system, server.tls)
         engine.containers.trust.preload()
         if swarm.membership.node is not None:
             swarm.membership.node.check_description()
@@ -150,8 +148,6 @@ async def _serve(
     log.info("daemon.stopping", containers_stop=not live_settings.current.live_restore)
     await metrics_server.stop(_STREAM_GRACE_S)
     await server.stop(_STREAM_GRACE_S)
-    if tls is not None:
-        await tls.stop()
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")

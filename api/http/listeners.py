@@ -146,11 +146,6 @@ def socket_paths(listeners: Sequence[Listener]) -> tuple[str, ...]:
     return tuple(os.path.realpath(name) for name in names if isinstance(name, str) and name)
 
 
-def find_tls(listeners: Sequence[Listener]) -> ServerTls | None:
-    """Return the TLS settings that the ports share; None if there is no TLS port."""
-    return next((listener.tls for listener in listeners if listener.tls is not None), None)
-
-
 def check_access(addresses: Sequence[Address], access: ListenerAccess) -> None:
     """Check the group and the TLS files, without binding a socket. Errors: CannotListen."""
     for address in addresses:

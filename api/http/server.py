@@ -14,7 +14,7 @@ from uvicorn.server import ServerState
 from api.http.listeners import Listener
 from api.http.principals import BEHIND_DAEMON_KEY
 from api.http.protocol import HijackProtocol
-from api.http.server_tls import ServerTls
+from api.http.server_tls import GetAuthority, ServerTls
 from api.http.shortcut import Shortcut, ShortcutProtocol
 from api.http.tls import TlsProtocol
 
@@ -44,6 +44,8 @@ class ApiServer:
         self._request_state = {BEHIND_DAEMON_KEY: True} if is_behind_daemon else {}
         self._shortcut = shortcut
         self._listeners = listeners
+        self.tls = next(filter(None, (listener.tls for listener in listeners)), None)
+        """The TLS settings that the ports share; None without a TLS port."""
         self._servers: list[asyncio.Server] = []
         self._state = ServerState()
         self._state.default_headers = headers
@@ -60,8 +62,10 @@ class ApiServer:
         )
         self._config.load()
 
-    async def start(self) -> None:
-        """Start accepting connections on every listener."""
+    async def start(self, get_authority: GetAuthority = lambda: None) -> None:
+        """Start accepting connections on every listener. TLS ports also trust the users' CA."""
+        if self.tls is not None:
+            self.tls.start(get_authority)
         loop = asyncio.get_running_loop()
         for listener in self._listeners:
             is_unix = listener.socket.family == socket.AF_UNIX
@@ -93,6 +97,8 @@ class ApiServer:
             await asyncio.wait(tasks, timeout=grace_s)
         for connection in list(self._state.connections):
             connection.transport.close()
+        if self.tls is not None:
+            await self.tls.stop()
 
     def _create_unix_protocol(self) -> asyncio.Protocol:
         if self._shortcut is None:

@@ -11,12 +11,11 @@ from msgspec import Struct
 from starlette.types import ASGIApp
 
 from api.access.control import AccessControl
-from api.http.listeners import ListenerAccess, find_tls, listen
+from api.http.listeners import ListenerAccess, listen
 from api.http.server_tls import GetAuthority
 from manager.lifecycle.components import ManagerComponents
 from manager.server.listeners import (
     SwitchableApp,
-    follow_tls,
     listen_on_health_port,
     listen_on_socket,
     serve_http,
@@ -92,8 +91,8 @@ async def run_process(
             if options.hosts:
                 docker_api = DockerApiApp(api, lambda: api.app is unlocker.app, access)
                 listeners = listen(options.hosts, ListenerAccess(tls=options.tls))
-                await stack.enter_async_context(follow_tls(find_tls(listeners), get_authority))
-                await stack.enter_async_context(serve_http(docker_api, listeners))
+                server = serve_http(docker_api, listeners, get_authority=get_authority)
+                await stack.enter_async_context(server)
             on_ready(ReadyNotice(node_id, is_locked))
 
         # A locked manager listens before it opens its state, to receive the unlock key.

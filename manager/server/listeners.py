@@ -22,7 +22,7 @@ from api.http.listeners import (
     parse_address,
 )
 from api.http.server import ApiServer
-from api.http.server_tls import GetAuthority, ServerTls
+from api.http.server_tls import GetAuthority
 from manager.access.rpc import AccessService
 from manager.identity.rpc import IdentityService
 from manager.rpc.ca import CAService
@@ -65,32 +65,25 @@ class SwitchableApp:
 
 @asynccontextmanager
 async def serve_http(
-    app: ASGIApp, listeners: Sequence[Listener], *, is_behind_daemon: bool = False
+    app: ASGIApp,
+    listeners: Sequence[Listener],
+    *,
+    is_behind_daemon: bool = False,
+    get_authority: GetAuthority = lambda: None,
 ) -> AsyncIterator[None]:
-    """Serve the application while the block runs."""
+    """Serve the application while the block runs. SIGHUP reloads the files of TLS ports."""
     headers = build_default_headers(installed_version())
     server = ApiServer(app, listeners, headers, is_behind_daemon=is_behind_daemon)
-    await server.start()
-    try:
-        yield
-    finally:
-        await server.stop(_HTTP_GRACE_S)
-
-
-@asynccontextmanager
-async def follow_tls(tls: ServerTls | None, get_authority: GetAuthority) -> AsyncIterator[None]:
-    """Keep the API's TLS settings current while the block runs. SIGHUP reloads them at once."""
-    if tls is None:
-        yield
-        return
+    await server.start(get_authority)
     loop = asyncio.get_running_loop()
-    loop.add_signal_handler(signal.SIGHUP, tls.request_reload)
-    tls.start(get_authority)
+    if server.tls is not None:
+        loop.add_signal_handler(signal.SIGHUP, server.tls.request_reload)
     try:
         yield
     finally:
-        await tls.stop()
-        loop.remove_signal_handler(signal.SIGHUP)
+        if server.tls is not None:
+            loop.remove_signal_handler(signal.SIGHUP)
+        await server.stop(_HTTP_GRACE_S)
 
 
 def listen_on_socket(path: Path) -> list[Listener]:
