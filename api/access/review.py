@@ -18,6 +18,9 @@ from api.errors import InvalidArgument, PermissionDenied
 from api.types.access import Entitlement, Grant
 from api.types.access_status import AccessDecision, WhoAmI
 
+_SHARED_KINDS = ("node", "cluster", "system")
+"""No stack owns these, so a right in any scope suffices."""
+
 
 class AccessQuestion(Struct, frozen=True):
     """A right and some entitlements, in a stack; in any scope if `stack` is ""."""
@@ -123,7 +126,7 @@ def _require(rights: Rights, question: AccessQuestion) -> None:
     stacks = rights.get_stacks(verb, kind)
     if reaches and reaches <= {Reach.ADMIN, Reach.CLUSTER}:
         candidates = [""]
-    elif question.stack and reaches != {Reach.SHARED}:
+    elif question.stack and kind not in _SHARED_KINDS:
         candidates = [question.stack]
     elif stacks is None:
         candidates = ["", *rights.scopes.by_stack]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator
+from functools import partial
 
 from api.types.access import AccessPolicy, Entitlement, Grant
 from api.types.access_status import AccessChange
@@ -132,7 +133,7 @@ def _parse_grant(args: argparse.Namespace, entitlements: list[Entitlement]) -> G
 
 def _list_grants(args: argparse.Namespace) -> int:
     grants = connect(args).get(f"{_PATH}/grants", list[Grant])
-    print_listing(args, grants, GRANT_HEADINGS, format_grant)
+    print_listing(args, grants, GRANT_HEADINGS, format_grant, key=lambda g: g.User or g.Group)
     return ExitCode.OK
 
 
@@ -170,7 +171,7 @@ GRANT_ADD = Command(
 GRANT_LS = Command(
     description="List the grants in the scopes that you manage. `skep auth whoami` shows your own.",
     examples=("skep grant ls",),
-    add_arguments=add_format_flags,
+    add_arguments=partial(add_format_flags, quiet_help="print only the users and groups"),
     run=_list_grants,
 )
 GRANT_RM = Command(

@@ -67,6 +67,13 @@ def test_prune_frees_containers_and_images(hosts: Cluster) -> None:
     assert (host.docker("ps", "-aq").stdout, host.docker("images", "-q").stdout) == ("", "")
 
 
+def test_join_tokens_get_a_lifetime(hosts: Cluster) -> None:
+    """The next test joins with such a token."""
+    shell.run(hosts[0], example("swarm.md", "join-token-ttl"))
+
+    assert hosts[0].get("/swarm")["Spec"]["Labels"] == {"skep.join-token.ttl": "24h"}
+
+
 def test_worker_leaves_and_joins_again(hosts: Cluster) -> None:
     manager, _, worker = hosts
     before = worker.info()["NodeID"]

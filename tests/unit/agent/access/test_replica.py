@@ -1,0 +1,86 @@
+"""A node's copy of the access policy."""
+
+import msgspec
+
+from agent.access.replica import AccessReplica
+from api.access.documents import AccessUpdate
+from api.types.access import AccessPolicy, Credential, CredentialKind, User
+from tests.fakes.access_source import build_policy
+from tests.fakes.records import FakeRecords
+
+POLICY = build_policy("ann viewer shop")
+ANN = User(ID="u1", Name="ann")
+TOKEN = Credential(ID="c1", Kind=CredentialKind.TOKEN, UserID="u1", Created=0, Expires=9)
+ALL = {"policy": POLICY, "user/u1": ANN, "credential/c1": TOKEN, "excluded-scopes": ["blog"]}
+
+
+def update(values, *, is_complete=False):
+    documents = {k: b"" if v is None else msgspec.json.encode(v) for k, v in values.items()}
+    return AccessUpdate(1, is_complete, documents)
+
+
+async def start(records):
+    replica = AccessReplica()
+    await replica.load(records)
+    return replica
+
+
+async def test_restarted_node_has_the_policy_and_the_credentials():
+    records = FakeRecords()
+    await (await start(records)).apply(update(ALL, is_complete=True))
+
+    replica = await start(records)
+
+    assert (replica.get_policy(), replica.find_credential("c1")) == (POLICY, (TOKEN, ANN))
+    assert (replica.may_run("shop"), replica.may_run("blog")) == (True, False)
+
+
+async def test_complete_update_removes_a_credential_that_was_revoked_meanwhile():
+    records = FakeRecords()
+    replica = await start(records)
+    await replica.apply(update(ALL))
+
+    await replica.apply(update({"policy": POLICY, "user/u1": ANN}, is_complete=True))
+
+    assert replica.find_credential("c1") is None
+    assert (await start(records)).find_credential("c1") is None
+
+
+async def test_revocation_holds_on_a_full_disk_and_is_stored_later():
+    records = FakeRecords()
+    replica = await start(records)
+    await replica.apply(update(ALL))
+
+    records.is_failing = True
+    await replica.apply(update({"credential/c1": None}))
+    assert replica.find_credential("c1") is None
+    records.is_failing = False
+    await replica.apply(update({}))
+
+    assert (await start(records)).find_credential("c1") is None
+
+
+async def test_node_grants_nothing_until_the_announced_policy_arrives():
+    replica = await start(FakeRecords())
+
+    await replica.set_enabled(is_enabled=True)
+
+    assert replica.get_policy() == AccessPolicy()
+
+
+async def test_unreadable_policy_grants_nothing():
+    replica = await start(FakeRecords())
+
+    await replica.apply(update({"policy": {"Grants": "all"}}))
+
+    assert replica.get_policy() == AccessPolicy()
+
+
+async def test_removal_of_the_policy_leaves_no_record():
+    records = FakeRecords()
+    replica = await start(records)
+    await replica.apply(update(ALL))
+
+    await replica.set_enabled(is_enabled=False)
+
+    assert (replica.get_policy(), records.documents) == (None, {})
