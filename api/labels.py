@@ -223,12 +223,13 @@ def check_network_labels(request: NetworkCreateRequest) -> str:
     return "; ".join(warnings + check_labels(request.Options or {}, LabelScope.NETWORK_OPTIONS))
 
 
-def _to_registry_key(key: str) -> str:
+def to_registry_key(key: str) -> str:
+    """Return a label's key in `LABELS`, which has NAME for a part that the user chooses."""
     return next((f"{prefix}NAME" for prefix in _NAME_PREFIXES if key.startswith(prefix)), key)
 
 
 def _has_effect(key: str, value: str, scope: LabelScope) -> bool:
-    label = LABELS.get(_to_registry_key(key))
+    label = LABELS.get(to_registry_key(key))
     if label is None or scope not in label.scopes:
         return False
     return not label.is_switch or value == "auto" or value.lower() in _OFF_VALUES
@@ -236,7 +237,7 @@ def _has_effect(key: str, value: str, scope: LabelScope) -> bool:
 
 def _diagnose(key: str, scope: LabelScope) -> tuple[str, bool]:
     """Return a hint for an ineffective label ("" for none), and whether to reject the label."""
-    if label := LABELS.get(_to_registry_key(key)):
+    if label := LABELS.get(to_registry_key(key)):
         if scope in label.scopes:
             return "write the value auto or off", True
         return f"Skep reads it only on {' or '.join(label.scopes)}", not label.is_internal

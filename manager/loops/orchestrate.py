@@ -17,6 +17,7 @@ from api.types.services import UpdateState
 from api.types.tasks import LEASE_ENDING, TaskState
 from manager.core.dependencies import LABEL as DEPENDS_ON_LABEL
 from manager.core.dispatcher.network_members import is_target
+from manager.core.objects.access import AccessSettings
 from manager.core.objects.claim import Claim
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
@@ -29,7 +30,15 @@ from manager.core.orchestrator.view import is_temporarily_down
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action as StoreAction
 from manager.core.store.query import View
-from manager.core.store.tables import CLAIMS, CLUSTERS, NODES, SERVICES, TASKS, slot_key
+from manager.core.store.tables import (
+    ACCESS_SETTINGS,
+    CLAIMS,
+    CLUSTERS,
+    NODES,
+    SERVICES,
+    TASKS,
+    slot_key,
+)
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.drain.core.lifecycle import is_moving_tasks
@@ -86,6 +95,7 @@ class OrchestrateLoop:
             WatchFilter(NODES),
             WatchFilter(CLUSTERS),
             WatchFilter(CLAIMS),
+            WatchFilter(ACCESS_SETTINGS),
         )
         await run_controller(self, self._store, self._clock, *filters)
 
@@ -113,6 +123,8 @@ class OrchestrateLoop:
             case Claim() as claim:  # moving or releasing it may have emptied its slot
                 for service in self._store.view().services.by(name=claim.service_name):
                     self._queue.add(service.id)
+            case AccessSettings():  # a scope may have other nodes now
+                self._have_nodes_changed = True
             case Cluster() as cluster:
                 policy = default_rebalance_policy(cluster)
                 if event.old is None or default_rebalance_policy(event.old) != policy:

@@ -9,6 +9,7 @@ import structlog
 from msgspec.structs import replace
 
 from api.errors import Unavailable
+from manager.access.core.placement import restrict_nodes
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.task import Task
@@ -113,7 +114,10 @@ def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
     failed = find_failed_tasks(canary_tasks, rollout.attempt_started_ns)
     replicas, ready = get_replicas(service.spec), sum(map(is_target, canary_tasks))
     if rollout.is_global:
-        node_ids = {node.id for node in list_rollout_nodes(service, view.nodes)}
+        node_ids = {
+            node.id
+            for node in list_rollout_nodes(service, restrict_nodes(view, service, view.nodes))
+        }
         replicas = len(node_ids)
         ready = len(node_ids & {task.node_id for task in canary_tasks if is_target(task)})
         # A task that was stopped by the constraint enforcer does not count as a failure.

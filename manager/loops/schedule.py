@@ -8,18 +8,21 @@ import structlog
 from msgspec.structs import replace
 
 from api.types.tasks import TaskState, TaskStatus
+from manager.access.core.placement import get_task_constraints
 from manager.claims.core.binding import reserve_node
 from manager.claims.core.placement import explain_pending, pin_to_claim
+from manager.core.objects.access import AccessSettings
 from manager.core.objects.claim import Claim
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
+from manager.core.scheduler.constraint import is_met
 from manager.core.scheduler.place import Assignment, Decision, Unschedulable
 from manager.core.scheduler.recheck import DecisionValidator
 from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
-from manager.core.store.tables import CLAIMS, NODES, TASKS, slot_key
+from manager.core.store.tables import ACCESS_SETTINGS, CLAIMS, NODES, TASKS, slot_key
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
@@ -39,17 +42,24 @@ class ScheduleLoop:
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
-        self._scheduler = Scheduler(self._tasks_in_slot)
+        self._scheduler = Scheduler()
         self._decision_batches: Iterator[list[Decision]] = iter(())
 
     async def run(self) -> None:
         """Schedule until cancelled."""
-        filters = (WatchFilter(NODES), WatchFilter(TASKS), WatchFilter(CLAIMS))
+        filters = (
+            WatchFilter(NODES),
+            WatchFilter(TASKS),
+            WatchFilter(CLAIMS),
+            WatchFilter(ACCESS_SETTINGS),
+        )
         await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
         """Read all nodes and tasks."""
-        self._scheduler = Scheduler(self._tasks_in_slot)
+        self._scheduler = Scheduler(
+            self._tasks_in_slot, lambda task: get_task_constraints(self._store.view(), task)
+        )
         self._decision_batches = iter(())
         now_ns = self._now_ns()
         for node in view.nodes:
@@ -71,6 +81,8 @@ class ScheduleLoop:
                 self._scheduler.set_task(pin_to_claim(self._store.view(), task), self._now_ns())
             case Claim() as claim:
                 self._requeue_slot(claim)
+            case AccessSettings():
+                self.resync(self._store.view())
 
     async def reconcile(self) -> float:
         """Commit the next batch of decisions. Store events are processed between batches."""
@@ -133,6 +145,7 @@ def _build_decisions_change(
             elif (
                 task is not None
                 and validator.is_still_valid(task, tx.nodes.get(decision.node_id))
+                and _is_allowed_by_scope(tx, task, decision.node_id)
                 and (assigned := reserve_node(tx, _assign(task, decision, tx.now_ns)))
             ):
                 tx.tasks.update(assigned)
@@ -141,6 +154,12 @@ def _build_decisions_change(
         return stale_ids
 
     return change
+
+
+def _is_allowed_by_scope(tx: Transaction, task: Task, node_id: str) -> bool:
+    """Check a decision against the access policy, which may have changed since."""
+    constraints = get_task_constraints(tx, task)
+    return not constraints or is_met(constraints, tx.nodes.require(node_id))
 
 
 def _record_reason(tx: Transaction, task: Task, reason: str) -> None:

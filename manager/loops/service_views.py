@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from manager.access.core.placement import find_scope, restrict_nodes
 from manager.claims.core.labels import is_stateful
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.objects.cluster import Cluster
@@ -13,6 +14,7 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.blocked_update import explain_blocked_update
 from manager.core.orchestrator.rebalance import AUTO, LABEL
+from manager.core.orchestrator.slots import is_global
 from manager.core.orchestrator.view import ServiceView, is_refused_by_scheduler
 from manager.core.rollout.changes import active_rollout, is_latest_update, stable_service
 from manager.core.store.additions import FIELDS
@@ -33,13 +35,17 @@ def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -
     rollout = None if service.is_removed else active_rollout(view, service_id)
     tasks = view.tasks.by(service=service_id)
     may_be_blocked = service.update_status is not None and any(map(is_refused_by_scheduler, tasks))
+    is_rebalanced = rollout is None and should_rebalance(view, service)
+    if (is_rebalanced or is_global(service)) and find_scope(view, service) is not None:
+        # The orchestrator, and not the scheduler, chooses the nodes of these tasks.
+        nodes = {node.id: node for node in restrict_nodes(view, service, nodes.values())}
     return ServiceView(
         service=service,
         tasks=tasks,
         nodes=nodes,
         log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
         history_limit=DEFAULT_HISTORY_LIMIT if limit is None else limit,
-        should_rebalance=rollout is None and should_rebalance(view, service),
+        should_rebalance=is_rebalanced,
         unmet_dependencies="" if service.is_removed else describe_unmet_dependencies(view, service),
         rollout=rollout,
         stable=None if rollout is None else stable_service(view, service, rollout),

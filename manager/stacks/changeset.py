@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
@@ -24,6 +24,7 @@ class Changeset:
 
     watched:     the services to wait for.
     pruned_ids:  the objects to remove once the deploy has succeeded.
+    admit:       judges the writes for one object, where no request's store does.
     """
 
     tx: Transaction
@@ -36,6 +37,7 @@ class Changeset:
     watched: list[WatchedService] = field(default_factory=list)
     created_ids: list[str] = field(default_factory=list)
     pruned_ids: list[str] = field(default_factory=list)
+    admit: Callable[[], None] = lambda: None
 
     @contextmanager
     def attempt(self, kind: str, name: str) -> Iterator[None]:
@@ -43,6 +45,7 @@ class Changeset:
         try:
             with self.tx.savepoint():
                 yield
+                self.admit()
         except SkepError as error:
             self.faults.append(describe_fault(kind, name, error))
 

@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from api.access.principal import Principal
-from api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable
+from api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SkepError, Unavailable
 from api.types.stacks import (
     ABORTED_BY,
     NAMESPACE_LABEL,
@@ -31,6 +31,7 @@ from manager.core.store.errors import ChangeTooLarge
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import list_versions
+from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.source_specs import complete_spec
 from manager.stacks.apply import apply_snapshot, apply_spec
 from manager.stacks.changeset import Changeset, describe_fault
@@ -41,6 +42,8 @@ from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.trial import forecast_tasks
 from manager.stacks.images import StackImages, check_request_images, check_snapshot_images
 from manager.stacks.transitions import start_revision, store_revision
+from manager.trust.core.checks import get_policy
+from vault.core.sources import is_synced
 
 if TYPE_CHECKING:
     from api.access.rights import Rights
@@ -87,6 +90,7 @@ async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> Stac
     check_deadline(request.Deadline)
     if env.rights is not None:
         _check_content_owners(env.store.view(), env.rights, request)
+        await _try_without_requests(env, request)
     if not any(secret.Driver for secret in stack.Secrets):
         return request
     view = await env.store.read_current()
@@ -95,7 +99,7 @@ async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> Stac
         spec = replace(secret, Labels={**secret.Labels, NAMESPACE_LABEL: stack.Name})
         try:
             secrets.append(await complete_spec(env, spec, view.secrets.find(name=spec.Name)))
-        except Unavailable:
+        except (Unavailable, PermissionDenied):
             raise
         except SkepError as error:
             faults.append(describe_fault("secret", spec.Name, error))
@@ -112,6 +116,23 @@ def _check_content_owners(view: View, rights: Rights, request: StackDeployReques
     for name in (config.Name for config in request.Spec.Configs):
         for config in (*view.configs.by(name=name), *list_versions(view.configs, name)):
             rights.require("update", "config", get_owner(config), name)
+    from manager.access.admission.core import references  # noqa: PLC0415 - off in most clusters
+
+    for spec in request.Spec.Services:
+        labels = {**spec.Labels, NAMESPACE_LABEL: request.Spec.Name}
+        references.check_new_contents(view, rights, replace(spec, Labels=labels))
+
+
+async def _try_without_requests(env: ClusterEnv, request: StackDeployRequest) -> None:
+    """Judge a restricted user's deploy before it reaches Vault or a registry. Errors: Forbidden."""
+    stack = request.Spec
+    if get_policy(env.store.view()) is None and not any(map(is_synced, stack.Secrets)):
+        return
+    secrets = [
+        replace(secret, Data=b"-") if is_synced(secret) or is_generated(secret) else secret
+        for secret in stack.Secrets
+    ]
+    await _plan(env, replace(request, Spec=replace(stack, Secrets=secrets)), StackImages({}))
 
 
 async def _plan(env: ClusterEnv, request: StackDeployRequest, images: StackImages) -> StackPlan:

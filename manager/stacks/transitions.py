@@ -100,7 +100,7 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
         return
     is_deployed = revision.state is DeployState.DEPLOYED
     if in_use := _clean_up(
-        tx, revision.stack, revision.pruned_ids if is_deployed else revision.created_ids
+        tx, revision, revision.pruned_ids if is_deployed else revision.created_ids
     ):
         note = f"not removed, because they are in use: {', '.join(in_use)}"
         tx.stack_revisions.update(
@@ -110,8 +110,8 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
 
 def _roll_back(tx: Transaction, revision: StackRevision) -> StackRevision:
     """Restore all that can be restored. New services go first, to free their ports and hosts."""
-    _remove_services(tx, revision.created_ids)
-    changeset = Changeset(tx, revision.stack, _ROLLBACK_AUTHOR)
+    _remove_services(tx, revision, revision.created_ids)
+    changeset = Changeset(tx, revision.stack, _ROLLBACK_AUTHOR, admit=partial(_admit, tx, revision))
     apply_baseline(changeset, revision.baseline, revision.meta.created_ns)
     revision = replace(revision, watched=changeset.watched, snapshot=StackSnapshot())
     return fail(revision, "; ".join(changeset.faults), tx.now_ns) if changeset.faults else revision
@@ -127,33 +127,42 @@ def _without_deploy_state(revision: StackRevision) -> StackRevision:
         ready_ids=[],
         created_ids=[],
         pruned_ids=[],
+        entitlements=None,
     )
 
 
-def _remove_services(tx: Transaction, object_ids: Collection[str]) -> None:
+def _admit(tx: Transaction, revision: StackRevision) -> None:
+    """Judge the writes of a savepoint, since objects may have changed hands since the request."""
+    if revision.entitlements is not None:
+        from manager.access.admission import changes  # noqa: PLC0415 - off in most clusters
+
+        changes.admit_deploy_step(tx, revision)
+
+
+def _remove_services(tx: Transaction, revision: StackRevision, object_ids: Collection[str]) -> None:
     for service in filter(None, map(tx.services.get, object_ids)):
         if not service.is_removed:
-            delete_service(tx, service)
+            _try_removal(tx, revision, partial(delete_service, tx, service))
 
 
-def _clean_up(tx: Transaction, stack: str, object_ids: Collection[str]) -> list[str]:
+def _clean_up(tx: Transaction, revision: StackRevision, object_ids: Collection[str]) -> list[str]:
     """Remove these objects, and the rest of pruned secrets; return the names of those in use.
 
     A removed secret that a kept revision needs becomes an older version, until that revision goes.
     """
-    _remove_services(tx, object_ids)
+    _remove_services(tx, revision, object_ids)
     in_use = [
         network.spec.Name
         for network in filter(None, map(tx.networks.get, object_ids))
-        if not _try_removal(tx, partial(delete_network, tx, network))
+        if not _try_removal(tx, revision, partial(delete_network, tx, network))
     ]
-    services = list_services(tx, stack)
+    services = list_services(tx, revision.stack)
     specs = [spec for s in services for spec in (s.spec, s.previous_spec) if spec is not None]
     spared_ids = {id_ for spec in specs for id_ in secret_and_config_ids(spec.TaskTemplate)}
-    for content in list_contents(tx, stack):
+    for content in list_contents(tx, revision.stack):
         is_listed = content.id in object_ids
         if is_listed or (_is_pruned(tx, content) and content.id not in spared_ids):
-            is_removed = _try_removal(tx, partial(_remove_content, tx, content))
+            is_removed = _try_removal(tx, revision, partial(_remove_content, tx, content))
             in_use += [content.spec.Name] if is_listed and not is_removed else []
     return in_use
 
@@ -163,10 +172,11 @@ def _is_pruned(tx: Transaction, content: Secret | Config) -> bool:
     return tx.rows(get_kind(content).table).find(name=get_original_name(content)) is None
 
 
-def _try_removal(tx: Transaction, remove: Callable[[], None]) -> bool:
+def _try_removal(tx: Transaction, revision: StackRevision, remove: Callable[[], None]) -> bool:
     try:
         with tx.savepoint():
             remove()
+            _admit(tx, revision)
     except SkepError:
         return False
     return True

@@ -107,7 +107,11 @@ class ImageAdmission(Struct, frozen=True):
 
 
 async def admit_image(env: ClusterEnv, change: ImageChange) -> ImageAdmission:
-    """Check the image of one service. Errors: UntrustedImage."""
+    """Check the image of one service. Errors: UntrustedImage, PermissionDenied."""
+    if env.rights is not None and _has_new_image(change) and get_policy(env.store.view()):
+        from manager.access.admission import trials  # noqa: PLC0415 - off in most clusters
+
+        await trials.try_service(env, change.spec, change.auth, change.service)
     (admission,) = await check_changes(env, [change])
     if admission.is_refused:
         raise UntrustedImage(admission.violation)

@@ -1,12 +1,120 @@
-"""Judge the changes of a transaction."""
+"""Judge all writes of a transaction by a restricted user's rights."""
 
 from __future__ import annotations
 
-from api.access.rights import AdminRequired, Rights
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from api.access.rights import NO_PERMISSIONS, AdminRequired, Permissions, Rights
+from api.access.roles import KINDS, VERBS
+from api.access.scopes import ScopeIndex
+from manager.access.admission.core.contents import admit_content
+from manager.access.admission.core.networks import admit_cluster, admit_network
+from manager.access.admission.core.quota import check_quotas
+from manager.access.admission.core.review import Review
+from manager.access.admission.core.services import admit_service
+from manager.access.core.state import get_access_policy
+from manager.core.objects.claim import Claim
+from manager.core.objects.owners import get_owner
+from manager.core.objects.revision import Revision
+from manager.core.objects.rollout import Rollout
+from manager.core.objects.stack import StackRevision
+from manager.core.objects.sync_problem import SyncProblem
+from manager.core.objects.task import Task
 from manager.core.store.transaction import Transaction
 
 
 def admit_changes(tx: Transaction, rights: Rights) -> None:
-    """Refuse every change by a restricted user. Errors: PermissionDenied."""
-    for table, _, _ in tx.changes():
-        raise AdminRequired(rights.user, f"a change of a {table.kind}")
+    """Refuse the running change unless the user may make all of it; store the new objects' owners.
+
+    Errors:  PermissionDenied.
+    """
+    _admit(Review(tx, rights))
+
+
+def admit_deploy_step(tx: Transaction, revision: StackRevision) -> None:
+    """Judge a deploy's later writes, which roll back or prune, as writes of its restricted author.
+
+    Errors:  PermissionDenied.
+    """
+    policy = get_access_policy(tx)
+    scopes = ScopeIndex(() if policy is None else policy.Scopes)
+    permissions = Permissions(
+        frozenset((verb, kind) for verb in VERBS for kind in KINDS),
+        frozenset(revision.entitlements or ()),
+    )
+    scope = scopes.by_stack.get(revision.stack)
+    if scope is None:
+        rights = Rights(revision.author, scopes, permissions, {})
+    else:
+        rights = Rights(revision.author, scopes, NO_PERMISSIONS, {scope.Name: permissions})
+    _admit(Review(tx, rights, is_undo=True))
+
+
+def _admit(review: Review) -> None:
+    if unknown_kinds := review.changes.keys() - _RULES.keys():
+        raise AdminRequired(review.rights.user, f"a change of the kind {min(unknown_kinds)}")
+    for kind, rule in _RULES.items():
+        for old, new in review.changes.get(kind, {}).values():
+            rule(review, old, new)
+    if not review.is_undo:
+        check_quotas(review)
+
+
+def _admit_claim(review: Review, old: Claim | None, new: Claim | None) -> None:
+    if old is None:
+        raise AdminRequired(review.rights.user, "a new claim")
+    review.rights.require("delete" if new is None else "update", "claim", get_owner(old), old.name)
+    review.service_ids.update(s.id for s in review.tx.services.by(name=old.service_name))
+
+
+def _admit_stack_revision(
+    review: Review, old: StackRevision | None, new: StackRevision | None
+) -> None:
+    tx, rights = review.tx, review.rights
+    if new is None:  # a history ends with the stack's last service
+        assert old is not None
+        if not rights.allows("delete", "service", old.stack):
+            rights.require("update", "stack", old.stack)
+        return
+    rights.require("update", "stack", new.stack)
+    if old is not None or new.state.is_final:
+        return
+    for kind, rows in review.list_owned_rows():
+        for pruned in filter(None, map(rows.get, new.pruned_ids)):
+            rights.require("delete", kind, get_owner(pruned), pruned.spec.Name)
+    entitlements = sorted(rights.get_permissions(new.stack).entitlements)
+    tx.stack_revisions.update(replace(new, entitlements=entitlements))
+
+
+def _admit_sync_problem(review: Review, old: SyncProblem | None, new: SyncProblem | None) -> None:
+    for problem in filter(None, (old, new)):
+        review.rights.require("update", "secret", get_owner(problem), problem.secret_name)
+
+
+def _admit_part_of_service(
+    review: Review, old: Revision | Rollout | Task | None, new: Revision | Rollout | Task | None
+) -> None:
+    """Accept a revision, rollout or task only as a consequence of a change that has been judged."""
+    part = new or old
+    assert part is not None
+    if (part.id if isinstance(part, Rollout) else part.service_id) not in review.service_ids:
+        raise AdminRequired(review.rights.user, f"a direct change of {part.id}")
+
+
+# A rule may rely on the owners that the rules before it have stored.
+_RULES: Final[Mapping[str, Callable[[Review, Any, Any], None]]] = {
+    "network": admit_network,
+    "cluster": admit_cluster,
+    "secret": admit_content,
+    "config": admit_content,
+    "sync_problem": _admit_sync_problem,
+    "service": admit_service,
+    "claim": _admit_claim,
+    "stack_revision": _admit_stack_revision,
+    "revision": _admit_part_of_service,
+    "rollout": _admit_part_of_service,
+    "task": _admit_part_of_service,
+}

@@ -9,7 +9,12 @@ from api.ids import new_object_id
 from api.types.services import ServiceCreateResponse, ServiceSpec
 from manager.autoscale.core.count import describe_ignored_count, keep_count
 from manager.cluster.env import ClusterEnv
-from manager.cluster.services.references import check_ports, check_references, resolve_networks
+from manager.cluster.services.references import (
+    check_content_rights,
+    check_ports,
+    check_references,
+    resolve_networks,
+)
 from manager.core.cron_schedule import parse_schedule
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
@@ -44,6 +49,7 @@ async def create_service(
         replace(spec, Name=spec.Name or f"service-{service_id[:_GENERATED_NAME_ID_LENGTH]}")
     )
     warnings = check_service_spec(spec)
+    check_content_rights(env, spec)
     image = await admit_image(env, ImageChange(spec, registry_auth))
     spec = image.pin(spec)
 

@@ -12,6 +12,7 @@ from api.errors import Forbidden
 from api.node_networks import find_predefined_network
 from api.types.cluster_networks import NetworkAttachmentConfig, PortConfig, PublishMode
 from api.types.services import ServiceSpec
+from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.cluster_network import find_network
 from manager.core.ingress_labels import health_ports
@@ -53,6 +54,14 @@ def resolve_networks(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
         Networks=_resolve_attachments(tx, spec.Networks),
         TaskTemplate=replace(template, Networks=_resolve_attachments(tx, template.Networks)),
     )
+
+
+def check_content_rights(env: ClusterEnv, spec: ServiceSpec) -> None:
+    """Refuse secrets and configs that the user may not use, before an error describes them."""
+    if env.rights is not None:
+        from manager.access.admission.core import references  # noqa: PLC0415 - off in most clusters
+
+        references.check_new_contents(env.store.view(), env.rights, spec)
 
 
 def check_references(tx: Transaction, spec: ServiceSpec) -> None:

@@ -21,7 +21,12 @@ from manager.core.objects.owners import get_owner
 from manager.core.objects.revision import Revision
 from manager.core.objects.service import Service
 from manager.core.revisions import record_revision, revisions_of
-from manager.core.rollout.changes import active_rollout, supersede_rollout, with_revision_labels
+from manager.core.rollout.changes import (
+    active_rollout,
+    as_revision,
+    supersede_rollout,
+    with_revision_labels,
+)
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_admission import check_certificate
@@ -98,7 +103,8 @@ async def roll_back_to_revision(
 async def admit_revision(env: ClusterEnv, service: Service, number: int) -> ImageAdmission:
     """Check the image of a revision. Errors: NoSuchRevision, UntrustedImage."""
     revision = _get_revision(env.store.view(), service, number)
-    return await admit_image(env, ImageChange(revision.spec, revision.registry_auth, service))
+    spec = as_revision(service, revision).spec
+    return await admit_image(env, ImageChange(spec, revision.registry_auth, service))
 
 
 def _get_revision(view: View | Transaction, service: Service, number: int) -> Revision:

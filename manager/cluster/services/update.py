@@ -24,7 +24,12 @@ from api.types.services import (
 )
 from manager.autoscale.core.count import is_count_change, keep_count, resolve_count, without_count
 from manager.cluster.env import ClusterEnv
-from manager.cluster.services.references import check_ports, check_references, resolve_networks
+from manager.cluster.services.references import (
+    check_content_rights,
+    check_ports,
+    check_references,
+    resolve_networks,
+)
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.versions import effective_version
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
@@ -78,6 +83,7 @@ async def update_service(
     warnings = check_service_spec(spec, _list_stored_specs(env, ref))
     current = await find_current_service(env, ref)
     auth = _select_registry_auth(current, registry_auth)
+    check_content_rights(env, spec)
     image = await admit_image(env, ImageChange(spec, auth, current))
     spec = image.pin(spec)
 

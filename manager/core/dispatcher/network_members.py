@@ -18,8 +18,9 @@ from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.gateway import gateway_id
 from api.types.overlay import Member, OverlayService
 from api.types.tasks import UNHEALTHY, TaskState
+from manager.access.core.placement import find_hidden_alias
 from manager.core.allocator.vips import get_network_attachments, group_vip_addresses
-from manager.core.dispatcher.member_names import get_primary_names, list_dns_names
+from manager.core.dispatcher.member_names import get_primary_names, has_slot_names, list_dns_names
 from manager.core.ingress_labels import health_port, is_local_only
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
@@ -73,6 +74,10 @@ def build_network_member(view: View, network_id: str, member_id: str) -> Member 
             if is_ingress
             else list_dns_names(task, network_id, node)
         )
+        if has_slot_names(task) and (
+            alias := find_hidden_alias(view, view.services.get(task.service_id), network)
+        ):
+            names = tuple(name for name in names if name != f"{alias}-{task.slot}")
         return _build_member(task.id, names, task.networks, network_id, node)
     node = view.nodes.get(member_id.removesuffix(gateway_id("")))
     if node is None:
@@ -105,7 +110,7 @@ def build_overlay_service(view: View, network: Network, endpoint_id: str) -> Ove
     is_ingress = network.spec.Ingress
     return OverlayService(
         id=service.id,
-        names=(service.spec.Name, *_aliases(service, network.id)),
+        names=(service.spec.Name, *_aliases(view, service, network)),
         addresses=addresses,
         targets=targets,
         ports=tuple(_ingress_ports(service)) if is_ingress else (),
@@ -151,12 +156,14 @@ def _build_member(
     )
 
 
-def _aliases(service: Service, network_id: str) -> Iterable[str]:
+def _aliases(view: View, service: Service, network: Network) -> Iterable[str]:
+    hidden_alias = find_hidden_alias(view, service, network)
     return (
         alias
         for config in get_network_attachments(service.spec)
-        if config.Target == network_id
+        if config.Target == network.id
         for alias in config.Aliases
+        if alias != hidden_alias
     )
 
 

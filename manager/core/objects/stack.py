@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
+from api.types.access import Entitlement
 from api.types.cluster_networks import NetworkSpec
 from api.types.services import ServiceSpec
 from api.types.stacks import DeployState
@@ -52,6 +53,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     ready_ids:    the watched services that have become ready.
     created_ids:  the objects that the deploy has created, and that a rollback removes.
     pruned_ids:   the objects to remove once the deploy has succeeded.
+    entitlements: those of a restricted author, which limit the deploy's later writes; else None.
     progress_ns:  when the state last changed, or a service became ready.
     deadline_ns:  the longest time without progress.
     """
@@ -71,3 +73,4 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     pruned_ids: list[str] = field(default_factory=list)
     progress_ns: int = 0
     deadline_ns: int = 0
+    entitlements: list[Entitlement] | None = None

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from api.types.services import UpdateState
 from api.types.tasks import TaskState
+from manager.access.core.placement import restrict_nodes
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -42,7 +43,8 @@ def explain_blocked_update(view: View | Transaction, service: Service) -> str:
     outdated = _find_outdated_tasks(view, service) if pipeline.has_dynamic_filters else {}
     is_global = service.spec.Mode.Global is not None
     cause = ""
-    for node in list_rollout_nodes(service, view.nodes) if outdated else ():
+    nodes = restrict_nodes(view, service, view.nodes) if outdated else ()
+    for node in list_rollout_nodes(service, nodes):
         info = _build_node_info(view, node)
         if pipeline.has_capacity(info):
             if not is_global:

@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from api.types.nodes import NodeAvailability
 from api.types.tasks import TaskState
+from manager.access.core.placement import restrict_nodes
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.draft import SlotKey, get_slot_key
@@ -24,7 +25,7 @@ def list_eligible_node_ids(view: View | Transaction, service: Service) -> list[s
     """Return the nodes of a global service, also those not yet registered with a new leader."""
     return [
         node.id
-        for node in view.nodes
+        for node in restrict_nodes(view, service, view.nodes)
         if is_up(node)
         and node.spec.Availability == NodeAvailability.ACTIVE
         and meets_constraints(service, node)

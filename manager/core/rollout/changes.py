@@ -14,6 +14,7 @@ from api.task_labels import has_same_tasks, with_task_labels
 from api.types.nodes import NodeAvailability
 from api.types.services import UpdateState, UpdateStatus
 from api.types.tasks import TaskState
+from manager.access.core.placement import restrict_nodes
 from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Analysis, Rollout, RolloutState
 from manager.core.objects.service import Service
@@ -155,7 +156,8 @@ def _start_rollout(tx: Transaction, service: Service, stable: int, canary: int) 
         canary=canary,
         is_blue_green=policy.strategy is Strategy.BLUE_GREEN,
         is_global=is_global,
-        is_single_node=is_global and len(list_rollout_nodes(service, tx.nodes)) <= 1,
+        is_single_node=is_global
+        and len(list_rollout_nodes(service, restrict_nodes(tx, service, tx.nodes))) <= 1,
         steps=[*policy.steps],
         canaries=policy.canaries,
         bake_ns=policy.bake_ns,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.errors import Conflict
+from manager.access.core.placement import is_outside_scope
 from manager.core.dependencies import Condition, find_service, meets_condition
 from manager.core.objects.rollout import Rollout, RolloutState, SmokeTest
 from manager.core.objects.service import JobRun, Service
@@ -84,4 +85,7 @@ def _inconclusive(reason: str) -> Verdict:
 
 
 def _find_job(view: View | Transaction, rollout: Rollout, name: str) -> Service | None:
-    return find_service(view, view.services.require(rollout.id).spec, name)
+    """Return the job. A name may have come to mean another scope's since it was admitted."""
+    service = view.services.require(rollout.id)
+    job = find_service(view, service.spec, name)
+    return None if job is None or is_outside_scope(view, service, job) else job

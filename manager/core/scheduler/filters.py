@@ -130,6 +130,17 @@ class ConstraintFilter(Filter):
         super().__init__(lambda info: is_met(constraints, info.node), is_enabled=bool(constraints))
 
 
+class ScopeFilter(Filter):
+    """The access policy allows the node for the scope of the task's service."""
+
+    is_static = True
+    reason = "the scope's Nodes and Managers exclude {nodes}"
+
+    def __init__(self, requirements: Requirements) -> None:
+        constraints = requirements.scope_constraints
+        super().__init__(lambda info: is_met(constraints, info.node), is_enabled=bool(constraints))
+
+
 class PlatformFilter(Filter):
     """The image supports the node's platform; an empty part of a platform matches any."""
 

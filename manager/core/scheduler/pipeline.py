@@ -16,6 +16,7 @@ from manager.core.scheduler.filters import (
     PrivilegeFilter,
     ReadyFilter,
     ResourceFilter,
+    ScopeFilter,
     VersionFilter,
     VolumesFilter,
 )
@@ -24,6 +25,7 @@ from manager.core.scheduler.requirements import Requirements, build_requirements
 
 FILTERS: tuple[Callable[[Requirements], Filter], ...] = (
     ReadyFilter,
+    ScopeFilter,
     VersionFilter,
     ResourceFilter,
     PluginFilter,

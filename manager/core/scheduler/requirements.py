@@ -39,6 +39,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
     privileges:    the privileges that the node must allow.
     wire_version:  the minimum agent protocol version that can run the task.
     binds_address: a host-mode port is limited to some addresses, which older nodes would ignore.
+    scope_constraints: the nodes that the access policy allows for the service's scope.
     """
 
     service_id: str
@@ -54,6 +55,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
     privileges: tuple[str, ...] = ()
     wire_version: int = 1
     binds_address: bool = False
+    scope_constraints: tuple[Constraint, ...] = ()
 
     @property
     def placement_key(self) -> tuple[object, ...]:
@@ -66,10 +68,11 @@ class Requirements(Struct, frozen=True, kw_only=True):
             self.privileges,
             self.wire_version,
             self.binds_address,
+            self.scope_constraints,
         )
 
 
-def build_requirements(task: Task) -> Requirements:
+def build_requirements(task: Task, scope_constraints: tuple[Constraint, ...] = ()) -> Requirements:
     """Return a task's requirements."""
     spec = task.spec
     placement = spec.Placement or _NO_PLACEMENT
@@ -89,6 +92,7 @@ def build_requirements(task: Task) -> Requirements:
         privileges=list_privileges(task.service_labels),
         wire_version=required_task_version(spec, task.service_labels),
         binds_address=any(subnets is not None for subnets in host_mode_subnets),
+        scope_constraints=scope_constraints,
     )
 
 

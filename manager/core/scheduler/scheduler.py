@@ -17,6 +17,7 @@ from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.cluster_view import ClusterView
+from manager.core.scheduler.constraint import Constraint
 from manager.core.scheduler.pending import PendingTasks
 from manager.core.scheduler.place import Decision, Unschedulable, confirm_preassigned, place_tasks
 from manager.core.scheduler.requirements import Requirements, ServiceVersion, build_requirements
@@ -52,9 +53,15 @@ class Scheduler:
 
     `get_slot_tasks` returns all tasks in the slot of a task. When a replacement is placed, the
     tasks that it replaces are not counted, since they will stop once it is running.
+    `get_scope_constraints` is asked once for each spec: a new access policy needs a new scheduler.
     """
 
-    def __init__(self, get_slot_tasks: Callable[[Task], Iterable[Task]] = lambda _: ()) -> None:
+    def __init__(
+        self,
+        get_slot_tasks: Callable[[Task], Iterable[Task]] = lambda _: (),
+        get_scope_constraints: Callable[[Task], tuple[Constraint, ...]] = lambda _: (),
+    ) -> None:
+        self._get_scope_constraints = get_scope_constraints
         self._get_slot_tasks = get_slot_tasks
         self._view = ClusterView()
         self._pending = PendingTasks()
@@ -241,7 +248,8 @@ class Scheduler:
         if requirements is None:
             if len(self._requirements) >= _MAX_CACHED_SPECS:
                 self._requirements.clear()
-            requirements = self._requirements[version] = build_requirements(task)
+            requirements = build_requirements(task, self._get_scope_constraints(task))
+            self._requirements[version] = requirements
         return requirements
 
     def _release(self, task_id: str) -> bool:

@@ -105,13 +105,14 @@ def _parse_hosts(values: Mapping[str, str]) -> tuple[HostRule, ...]:
     rules: dict[tuple[str, str], HostRule] = {}
     for label in (HOST, PREVIEW_HOST):
         for entry in _split_entries(values, label):
-            rule = _parse_host_rule(label, entry)
+            rule = parse_host_rule(label, entry)
             if rules.setdefault((rule.name, rule.path), rule) != rule:
                 raise label_error(label, f"{entry!r} is also in {HOST}")
     return tuple(rules.values())
 
 
-def _parse_host_rule(label: str, entry: str) -> HostRule:
+def parse_host_rule(label: str, entry: str) -> HostRule:
+    """Parse one `NAME[/PATH]` of a label. Errors: InvalidSpec."""
     scheme = _SCHEME.match(entry)
     name, slash, rest = entry[scheme.end() if scheme else 0 :].partition("/")
     path = (slash + rest).removesuffix("/*").rstrip("/")

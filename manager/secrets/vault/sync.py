@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -15,11 +16,15 @@ from manager.core.objects.secret import Secret
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.ports.outcomes import NotLeader
-from manager.ports.vault import FieldSource
 from manager.secrets.core.versions import make_current
 from manager.secrets.expiry.core.label import inherit_labels
 from manager.secrets.rotate import distribute_version
-from manager.secrets.vault.core.groups import find_members, is_current_synced, parse_member
+from manager.secrets.vault.core.groups import (
+    SyncGroup,
+    find_members,
+    is_current_synced,
+    parse_member,
+)
 from manager.secrets.vault.core.plan import SyncMember, SyncPlan, build_data, plan_sync
 from manager.secrets.vault.core.problems import describe_problems, store_problems
 from vault.core.sources import VaultSource, parse_source
@@ -36,7 +41,7 @@ class SyncOutdated(Conflict):
 async def fetch_value(env: ClusterEnv, secret: Secret) -> bytes:
     """Return a synced secret's value in Vault. Errors: InvalidArgument, VaultError."""
     group, source = parse_member(secret)
-    fields = await _get_vault(env).read(*group, is_polling=False)
+    fields = await _read(env, secret, group)
     return build_data(secret.spec, source, fields)
 
 
@@ -52,7 +57,7 @@ async def prepare_sync(
         raise Conflict(f"secret {name} is an older version of a removed secret: create it again")
     group, _ = parse_member(secret)
     members = load_members(view, find_members(view, group))
-    fields = await _get_vault(env).read(*group, is_polling=False)
+    fields = await _read(env, secret, group)
     plan = plan_sync(view, members, fields, keeps_rollbacks=False)
     if plan.failures:
         raise UnusableValue(plan.failures.get(name) or min(plan.failures.values()))
@@ -98,8 +103,13 @@ def apply_plan(
     return replace(response, Warnings=[*response.Warnings, *notes])
 
 
-def _get_vault(env: ClusterEnv) -> FieldSource:
+async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> dict[str, Any]:
+    """Read a secret's path, unless the user could not store the value."""
+    if env.rights is not None:
+        from manager.access.admission import trials  # noqa: PLC0415 - off in most clusters
+
+        await trials.try_secret(env, secret.spec)
     vault = env.vault()
     if vault is None:
         raise NotLeader
-    return vault
+    return await vault.read(*group, is_polling=False)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from functools import partial
 from itertools import count, islice
 
 from msgspec import Struct
@@ -12,6 +13,7 @@ from msgspec.structs import replace
 from api.types.nodes import NodeState
 from api.types.stacks import TaskForecast
 from api.types.tasks import TaskState, TaskStatus
+from manager.access.core.placement import get_task_constraints
 from manager.claims.core.placement import explain_pending, pin_to_claim
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -148,7 +150,8 @@ class _Trial:
         self.unplaced: dict[str, Counter[str]] = {}
         self._tx = tx
         self._scheduler = Scheduler(
-            lambda task: tx.tasks.by(slot=slot_key(task.service_id, task.slot))
+            lambda task: tx.tasks.by(slot=slot_key(task.service_id, task.slot)),
+            partial(get_task_constraints, tx),
         )
         for node in tx.nodes:
             # After an election, all nodes are unknown until they have registered again.

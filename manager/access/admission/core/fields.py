@@ -1,0 +1,155 @@
+"""The entitlements of a service's fields: an allow-list for each part of its spec."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from msgspec import Struct
+
+from api.access import privileges
+from api.access.fields.mounts import list_mount_requirements, list_target_requirements
+from api.access.fields.networks import list_endpoint_requirements
+from api.access.fields.process import (
+    list_capability_requirements,
+    list_log_requirements,
+    list_oom_requirements,
+)
+from api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
+from api.access.rights import Requirement
+from api.labels import LabelScope
+from api.node_networks import find_predefined_network
+from api.secret_variables import list_sources
+from api.types.access import AccessScope, Entitlement
+from api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
+from api.types.container_spec import (
+    AppArmorOptions,
+    ContainerSpec,
+    Privileges,
+    SeccompOptions,
+    SELinuxContext,
+)
+from api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
+from api.types.resources import Limit, ResourceObject, ResourceRequirements
+from api.types.services import ServiceSpec
+from api.types.tasks import RuntimeType, TaskSpec
+from manager.access.admission.core.labels import (
+    list_label_requirements,
+    list_node_label_requirements,
+)
+from manager.access.admission.core.placeholders import OPENING, fill_plain_placeholders
+
+_SECURITY_OPTIONS: Final = Entitlement.SECURITY_OPTIONS
+
+
+def list_service_requirements(
+    spec: ServiceSpec, stack: str, scope: AccessScope | None
+) -> list[Requirement]:
+    """Return the requirements that a service of a stack holds, except those of its ports."""
+    container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
+    requirements = [
+        *list_label_requirements(spec.Labels, LabelScope.SERVICE),
+        *privileges.list_label_requirements(spec.Labels),
+        *apply_rules(spec, RULES[ServiceSpec]),
+        *list_node_label_requirements(container.Labels, stack, "ContainerSpec.Labels"),
+        *_list_swap_requirements(spec.TaskTemplate.Resources or ResourceRequirements()),
+    ]
+    for index, mount in enumerate(container.Mounts):
+        field = f"ContainerSpec.Mounts[{index}]"
+        requirements += list_mount_requirements(mount, scope, field)
+        requirements += _iter_template_requirements(mount, spec.Name, field)
+        labels = (mount.VolumeOptions or VolumeOptions()).Labels or {}
+        requirements += list_node_label_requirements(labels, stack, f"{field} with the label")
+    for source in list_sources(spec.TaskTemplate):
+        requirements += list_target_requirements(source.path, f"the {source.kind} {source.name}")
+    return requirements
+
+
+def _iter_template_requirements(mount: Mount, name: str, field: str) -> Iterator[Requirement]:
+    """Treat a placeholder as its most dangerous value: it may differ for each task and node."""
+    if OPENING in mount.Target:
+        target = fill_plain_placeholders(mount.Target, name)
+        if target is None:
+            yield Requirement(f"{field} with a computed target", _SECURITY_OPTIONS)
+        else:
+            yield from list_target_requirements(target, field)
+    driver = (mount.VolumeOptions or VolumeOptions()).DriverConfig or VolumeDriverConfig()
+    if any(OPENING in value for value in (driver.Options or {}).values()):
+        yield Requirement(f"{field} with a placeholder in a driver option", Entitlement.HOST_PATHS)
+
+
+def _list_swap_requirements(resources: ResourceRequirements) -> list[Requirement]:
+    memory_bytes = (resources.Limits or Limit()).MemoryBytes
+    is_beyond_default = not 0 <= (resources.SwapBytes or 0) <= memory_bytes
+    return require_if(is_beyond_default, "Resources.SwapBytes", Entitlement.NO_LIMITS)
+
+
+def _judge_part(value: Struct | list[Struct], field: str) -> list[Requirement]:
+    """Apply the rules of a nested part. As in the manual, fields are named from TaskTemplate."""
+    prefix = "" if field == "TaskTemplate" else f"{field}."
+    parts = value if isinstance(value, list) else [value]
+    return [r for part in parts for r in apply_rules(part, RULES[type(part)], prefix)]
+
+
+def _judge_mode(mode: str, field: str) -> list[Requirement]:
+    return require_if(mode != "default", field, _SECURITY_OPTIONS)
+
+
+def _judge_network(target: str, _field: str) -> list[Requirement]:
+    is_host = find_predefined_network(target) == "host"
+    return require_if(is_host, "the network host", Entitlement.HOST_NAMESPACES)
+
+
+def _allow(names: str) -> dict[str, FieldRule]:
+    return dict.fromkeys(names.split(), HARMLESS)
+
+
+RULES: Final[Mapping[type[Struct], Mapping[str, FieldRule]]] = {
+    ServiceSpec: {
+        **_allow("Name Mode UpdateConfig RollbackConfig"),
+        **_allow("Labels"),  # see `list_service_requirements`
+        **dict.fromkeys(("TaskTemplate", "Networks", "EndpointSpec"), _judge_part),
+    },
+    EndpointSpec: {**_allow("Mode"), "Ports": _judge_part},
+    PortConfig: _allow("Name Protocol TargetPort PublishMode PublishedPort"),  # see limits.py
+    NetworkAttachmentConfig: {
+        **_allow("Aliases"),  # see references.py
+        "Target": _judge_network,
+        "DriverOpts": list_endpoint_requirements,
+    },
+    TaskSpec: {
+        **_allow("RestartPolicy Placement ForceUpdate"),
+        **dict.fromkeys(("ContainerSpec", "Resources", "Networks"), _judge_part),
+        **dict.fromkeys(("PluginSpec", "NetworkAttachmentSpec"), None),
+        "LogDriver": lambda driver, field: list_log_requirements(
+            driver.Name, driver.Options, field
+        ),
+        "Runtime": lambda runtime, field: require_if(runtime != RuntimeType.CONTAINER, field, None),
+    },
+    ResourceRequirements: {
+        **_allow("Limits MemorySwappiness"),
+        **_allow("SwapBytes"),  # see `list_service_requirements`
+        "Reservations": _judge_part,
+    },
+    ResourceObject: {**_allow("NanoCPUs MemoryBytes"), "GenericResources": Entitlement.DEVICES},
+    ContainerSpec: {
+        **_allow("Image Command Args Env Dir User Groups Init StopSignal TTY OpenStdin ReadOnly"),
+        **_allow("StopGracePeriod Healthcheck Hosts DNSConfig Isolation CapabilityDrop"),
+        **_allow("Labels Mounts"),  # see `list_service_requirements`
+        **_allow("Hostname Secrets Configs"),  # see references.py
+        "Privileges": _judge_part,
+        "Sysctls": _SECURITY_OPTIONS,
+        "CapabilityAdd": list_capability_requirements,
+        "Ulimits": Entitlement.NO_LIMITS,
+        "OomScoreAdj": list_oom_requirements,
+    },
+    Privileges: {
+        **_allow("NoNewPrivileges"),
+        **dict.fromkeys(("SELinuxContext", "Seccomp", "AppArmor"), _judge_part),
+        "CredentialSpec": None,
+    },
+    SELinuxContext: dict.fromkeys(("Disable", "User", "Role", "Type", "Level"), _SECURITY_OPTIONS),
+    SeccompOptions: {"Mode": _judge_mode, "Profile": _SECURITY_OPTIONS},
+    AppArmorOptions: {"Mode": _judge_mode},
+}
+"""The rule of each field, by the type that has it."""

@@ -1,0 +1,157 @@
+"""A scope's host names, ports and Vault paths: validate them, and apply them to specs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from api.access.fields.networks import list_port_requirements, parse_port_range
+from api.access.fields.rules import require_if
+from api.access.rights import Requirement
+from api.access.scopes import ScopeIndex
+from api.cluster_errors import InvalidSpec
+from api.errors import InvalidArgument, PermissionDenied
+from api.types.access import AccessScope, Entitlement
+from api.types.gateway import HostRule
+from api.types.services import ServiceSpec
+from manager.access.admission.core.placeholders import OPENING
+from manager.access.admission.core.quota import parse_quota
+from manager.access.admission.core.review import Review
+from manager.core.ingress_labels import health_ports
+from manager.core.objects.owners import get_owner
+from manager.core.scheduler.constraint import parse_constraints
+from manager.gateway.core.certificate_label import get_certificate_settings
+from manager.gateway.core.labels import HOST, http_settings, parse_host_rule
+
+_PORT_RANGE: Final = re.compile(r"[0-9]{1,5}(?:-[0-9]{1,5})?")
+_MAX_PORT: Final = 65535
+_SEGMENT: Final = r"(?!\.\.?(?:/|\Z))[^/?#%*\\\x00-\x20\x7f]+"
+_VAULT_PATTERN: Final = re.compile(rf"(?:{_SEGMENT}/)*(?:{_SEGMENT}|\*)")
+
+
+def check_scope_limits(scope: AccessScope) -> None:
+    """Reject an invalid quota, constraint, host, port or Vault path. Errors: InvalidArgument."""
+    try:
+        parse_quota(scope)
+        parse_constraints(scope.Nodes)
+        _parse_hosts(scope)
+    except InvalidSpec as error:
+        reason = error.reason.removeprefix(f"label {HOST}: ")
+        raise InvalidArgument(f"scope {scope.Name}: {reason}") from None
+    for text in scope.Ports:
+        first, last = parse_port_range(text) if _PORT_RANGE.fullmatch(text) else (0, 0)
+        if not 0 < first <= last <= _MAX_PORT:
+            raise InvalidArgument(
+                f"scope {scope.Name}: {text[:100]!r} is not a port or a range such as 8000-8099"
+            )
+    for text in scope.VaultPaths:
+        if not _VAULT_PATTERN.fullmatch(text):
+            raise InvalidArgument(
+                f"scope {scope.Name}: {text[:100]!r} is not a Vault path such as secret/data/shop/*"
+            )
+
+
+def list_new_port_requirements(
+    spec: ServiceSpec, old: ServiceSpec | None, scope: AccessScope | None
+) -> list[Requirement]:
+    """Return the requirements of the ports that a service publishes, and did not before."""
+    ports = _list_ports(spec) - (set() if old is None else _list_ports(old))
+    return [
+        requirement
+        for number, _protocol in sorted(ports)
+        for requirement in list_port_requirements(number, number, scope, "a published port")
+    ]
+
+
+def _list_ports(spec: ServiceSpec) -> set[tuple[int, str]]:
+    ports = (*(spec.EndpointSpec.Ports if spec.EndpointSpec else ()), *health_ports(spec))
+    return {(port.PublishedPort, port.Protocol) for port in ports}
+
+
+def list_vault_requirements(path: str, scope: AccessScope | None) -> list[Requirement]:
+    """Return the requirements of a Vault path. Without a scope, no key could allow it.
+
+    The path's syntax excludes `..` and escapes, also after a node has expanded its placeholders.
+    """
+    if scope is None:
+        return [Requirement(f"the Vault path {path}", Entitlement.DAEMON_REQUESTS)]
+    fixed = path.partition(OPENING)[0]
+    is_allowed = any(
+        fixed.startswith(pattern[:-1]) if pattern.endswith("*") else path == fixed == pattern
+        for pattern in scope.VaultPaths
+    )
+    return require_if(not is_allowed, f"the path {path} (outside the scope's VaultPaths)", None)
+
+
+def check_hosts(review: Review, stack: str, spec: ServiceSpec, old: ServiceSpec | None) -> None:
+    """Check the host names that a service takes, and its certificate. Errors: PermissionDenied."""
+    rights, scope = review.rights, review.rights.get_scope(stack)
+    if scope is None:
+        return
+    held = set() if old is None else _list_routes(old)
+    for name, path in sorted(_list_routes(spec) - held):
+        entry = find_host_entry(rights.scopes, scope, name, path)
+        subject = f"the host {name}{path} of service {spec.Name}"
+        if entry is None:
+            raise PermissionDenied(f"the Hosts of the scope {scope.Name} do not allow {subject}")
+        # A wildcard does not reach a name that is in use: a longer path would take its requests.
+        owners = map(get_owner, review.tx.services.by(host=name) if entry.name != name else ())
+        if any(rights.get_scope(owner) is not scope for owner in owners):
+            raise PermissionDenied(
+                f"{subject} is in use outside the scope {scope.Name}, whose Hosts do not name it"
+            )
+    for name in sorted(_list_own_certificates(spec) - _list_own_certificates(old)):
+        if find_host_entry(rights.scopes, scope, name, "") is None:
+            raise PermissionDenied(
+                f"the certificate of service {spec.Name} would serve all of {name}, but the Hosts "
+                f"of the scope {scope.Name} allow only a part: use the certificate acme"
+            )
+
+
+def iter_foreign_hosts(scopes: ScopeIndex, scope: AccessScope, spec: ServiceSpec) -> Iterator[str]:
+    """Yield a service's host names, with their paths, that its scope does not allow."""
+    routes = sorted(_list_routes(spec))
+    return (name + path for name, path in routes if not find_host_entry(scopes, scope, name, path))
+
+
+def find_host_entry(
+    scopes: ScopeIndex, scope: AccessScope, name: str, path: str
+) -> HostRule | None:
+    """Return the entry of `Hosts` that allows a route; None if another scope's is more specific."""
+    entry = _find_best_entry(_parse_hosts(scope), name, path)
+    if entry is None:
+        return None
+    others = (
+        e for other in scopes.by_name.values() if other is not scope for e in _parse_hosts(other)
+    )
+    rival = _find_best_entry(others, name, path)
+    return entry if rival is None or _rank(rival) <= _rank(entry) else None
+
+
+def _list_routes(spec: ServiceSpec) -> set[tuple[str, str]]:
+    settings = http_settings(spec.Labels)
+    return set() if settings is None else {(rule.name, rule.path) for rule in settings.hosts}
+
+
+def _list_own_certificates(spec: ServiceSpec | None) -> set[str]:
+    """Return the host names for which a service brings a certificate in a secret."""
+    settings = None if spec is None else get_certificate_settings(spec.Labels)
+    return set() if settings is None or settings.is_acme else {*settings.hosts}
+
+
+def _parse_hosts(scope: AccessScope) -> list[HostRule]:
+    return [parse_host_rule(HOST, text) for text in scope.Hosts]
+
+
+def _find_best_entry(entries: Iterable[HostRule], name: str, path: str) -> HostRule | None:
+    return max((entry for entry in entries if _covers(entry, name, path)), key=_rank, default=None)
+
+
+def _covers(entry: HostRule, name: str, path: str) -> bool:
+    is_below = entry.name.startswith("*.") and name.endswith(entry.name[1:])
+    return (name == entry.name or is_below) and f"{path}/".startswith(f"{entry.path}/")
+
+
+def _rank(entry: HostRule) -> tuple[int, int]:
+    return len(entry.name.removeprefix("*")), len(entry.path)

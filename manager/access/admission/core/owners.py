@@ -1,0 +1,59 @@
+"""Choose, keep and store the owners of objects, and check the names of new objects."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from api.access.fields.references import check_unlisted
+from api.access.operation import Resource
+from api.access.ownership import choose_owner
+from api.errors import PermissionDenied
+from api.types.stacks import NAMESPACE_LABEL
+from manager.access.admission.core.review import Review
+from manager.core.objects.config import Config
+from manager.core.objects.network import Network
+from manager.core.objects.owners import get_owner
+from manager.core.objects.secret import Secret
+from manager.core.objects.service import Service
+from manager.core.store.tables import Table
+
+Owned = Service | Network | Secret | Config
+T = TypeVar("T", bound=Owned)
+
+
+def choose_new_owner(review: Review, kind: Resource, new: Owned) -> str:
+    """Return the owner of a new object, if the user may give it its name. Errors: Forbidden."""
+    rights, name = review.rights, new.spec.Name
+    stack = choose_owner(rights, kind, name, new.spec.Labels.get(NAMESPACE_LABEL, ""))
+    if kind in ("network", "secret", "config"):
+        check_unlisted(rights.scopes, kind, name)
+    # A label such as `skep.http.certificate=tls` finds STACK_tls first, also in a stack that is in
+    # no scope, and therefore reserves no names.
+    reserved_length = len(rights.scopes.find_reserving_stack(name))
+    prefixes = (name[:end] for end in range(reserved_length + 1, len(name)) if name[end] == "_")
+    for other in prefixes:
+        is_in_use = review.tx.services.count(label=f"{NAMESPACE_LABEL}={other}")
+        if is_in_use and not rights.allows("create", kind, other):
+            raise PermissionDenied(
+                f"the {kind} name {name} is reserved for the stack {other}, which is in no scope"
+            )
+    return stack
+
+
+def check_owner_kept(kind: Resource, old: Owned, new: Owned) -> None:
+    """Refuse a stack label that would change the owner, or name another. Errors: Forbidden."""
+    owner, label = get_owner(old), new.spec.Labels.get(NAMESPACE_LABEL, "")
+    is_relabelled = label and label not in (owner, old.spec.Labels.get(NAMESPACE_LABEL))
+    if is_relabelled or get_owner(new) != owner:
+        raise PermissionDenied(
+            f"only an administrator may move the {kind} {new.spec.Name} to another stack: "
+            f"keep its label {NAMESPACE_LABEL}"
+        )
+
+
+def store_owner(review: Review, table: Table[T], owned: T, stack: str) -> None:
+    """Store an object's owner, which its labels can no longer change."""
+    if owned.owner != stack:
+        review.tx.rows(table).update(replace(owned, owner=stack))

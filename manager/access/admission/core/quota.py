@@ -1,0 +1,204 @@
+"""Compute a scope's use of its quota, and refuse a change that raises the use beyond it.
+
+A service counts with the most tasks that it may have: its replicas or its autoscaler's maximum, a
+job's concurrent tasks, or one task for each node. A task counts with its limit or its reservation,
+whichever is higher. A task of an older spec counts with its own until it has been replaced. Both
+sides of a canary or blue-green rollout count in full.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from api.cluster_errors import InvalidSpec
+from api.errors import PermissionDenied
+from api.go_text import parse_size
+from api.types.access import AccessScope, Quota
+from api.types.resources import Limit, ResourceObject, ResourceRequirements
+from api.types.services import ServiceSpec
+from api.types.tasks import TaskSpec, TaskState
+from manager.access.admission.core.review import Review
+from manager.access.core.nodes import may_run_on
+from manager.autoscale.core.policy import get_policy
+from manager.core.objects.owners import get_owner
+from manager.core.objects.rollout import Rollout
+from manager.core.objects.service import Service
+from manager.core.orchestrator.global_ import meets_constraints
+from manager.core.orchestrator.replicated import get_replicas
+from manager.core.orchestrator.slots import is_global
+from manager.core.rollout.changes import stable_service
+from manager.core.specs_in_use import specs_in_use
+from manager.core.store.query import View
+from manager.core.store.tables import ROLLOUTS, SERVICES
+from manager.core.store.transaction import Transaction
+
+_NANO: Final = 10**9
+_MAX_CPUS: Final = 10**9
+
+
+class Usage(NamedTuple):
+    """The sum of some tasks, and of their limits. It also counts the tasks that lack a limit."""
+
+    tasks: int = 0
+    nano_cpus: int = 0
+    memory_bytes: int = 0
+    tasks_without_cpu_limit: int = 0
+    tasks_without_memory_limit: int = 0
+
+
+class QuotaLimits(NamedTuple):
+    """A parsed quota, in the order of `Usage`; None is no limit."""
+
+    tasks: int | None
+    nano_cpus: int | None
+    memory_bytes: int | None
+
+
+def parse_quota(scope: AccessScope) -> QuotaLimits:
+    """Return a scope's quota. Errors: InvalidSpec."""
+    quota = scope.Quota or Quota()
+    memory_bytes = None if quota.Memory is None else parse_size(quota.Memory)
+    if quota.Memory is not None and (memory_bytes is None or memory_bytes < 0):
+        raise InvalidSpec(f"the memory quota {quota.Memory[:100]!r} is not a size such as 8g")
+    if (quota.Tasks or 0) < 0 or not 0 <= (quota.CPUs or 0) <= _MAX_CPUS:
+        raise InvalidSpec(f"a quota must not be negative, or above {_MAX_CPUS} CPUs")
+    nano_cpus = None if quota.CPUs is None else round(quota.CPUs * _NANO)
+    return QuotaLimits(quota.Tasks, nano_cpus, memory_bytes)
+
+
+def compute_scope_usage(state: View | Transaction, scope: AccessScope) -> Usage:
+    """Return the use of a scope's services."""
+    services = (service for stack in scope.stacks for service in state.services.by(owner=stack))
+    return _add(_measure(state, scope, s, state.rollouts.get(s.id)) for s in services)
+
+
+def check_quotas(review: Review) -> None:
+    """Refuse a change that raises a scope's use, and leaves it above the quota.
+
+    Errors:  PermissionDenied.
+    """
+    tx, scopes = review.tx, review.rights.scopes
+    changes: defaultdict[str, list[tuple[Usage, Usage]]] = defaultdict(list)
+    for old, written in review.list_changes(SERVICES):
+        new = None if written is None else tx.services.require(written.id)  # it has an owner now
+        scope = None if new is None or new.is_removed else scopes.by_stack.get(get_owner(new))
+        if new is None or scope is None or scope.Quota is None:
+            continue
+        before = (
+            Usage() if old is None else _measure(tx, scope, old, review.get_old(ROLLOUTS, old.id))
+        )
+        after = _measure(tx, scope, new, tx.rollouts.get(new.id))
+        _check_has_limits(scope, new.spec.Name, before, after)
+        changes[scope.Name].append((before, after))
+    for name, pairs in changes.items():
+        scope = scopes.by_name[name]
+        before, after = (_add(side) for side in zip(*pairs, strict=True))
+        raised = [new > old for old, new in zip(before, after, strict=True)]
+        limits = parse_quota(scope)
+        limits = QuotaLimits(*(n if up else None for n, up in zip(limits, raised, strict=False)))
+        if any(limit is not None for limit in limits):
+            for excess in iter_excesses(compute_scope_usage(tx, scope), limits):
+                raise PermissionDenied(f"with this change, the scope {name} would use {excess}")
+
+
+def iter_excesses(usage: Usage, limits: QuotaLimits) -> Iterator[str]:
+    """Describe each amount that is above its limit."""
+    units = (("tasks", "Tasks", 1), ("CPUs", "CPUs", _NANO), ("MiB of memory", "Memory", 1 << 20))
+    for used, limit, (unit, key, scale) in zip(usage, limits, units, strict=False):
+        if limit is not None and used > limit:
+            yield f"{used / scale:.10g} {unit}, but its Quota.{key} allows {limit / scale:.10g}"
+
+
+def _check_has_limits(scope: AccessScope, name: str, before: Usage, after: Usage) -> None:
+    limits = parse_quota(scope)
+    lacks_cpus = after.tasks_without_cpu_limit > before.tasks_without_cpu_limit
+    lacks_memory = after.tasks_without_memory_limit > before.tasks_without_memory_limit
+    for is_lacking, limit, key, option in (
+        (lacks_cpus, limits.nano_cpus, "CPUs", "cpu"),
+        (lacks_memory, limits.memory_bytes, "Memory", "memory"),
+    ):
+        if is_lacking and limit is not None:
+            raise PermissionDenied(
+                f"the scope {scope.Name} has a Quota.{key}, so service {name} needs a limit: set "
+                f"--limit-{option}, or deploy.resources.limits in a stack file"
+            )
+
+
+def _measure(
+    state: View | Transaction, scope: AccessScope, service: Service, rollout: Rollout | None
+) -> Usage:
+    if service.is_removed:
+        return Usage()
+    if rollout is not None and not rollout.is_finished:
+        sides = (service, stable_service(state, service, rollout))
+        return _add(_measure_spec(state, scope, service, side.spec, ()) for side in sides)
+    resources = service.spec.TaskTemplate.Resources
+    older = [
+        _measure_task(task.spec)
+        for task in (
+            state.tasks.by(service=service.id)
+            if service.previous_spec or service.update_status
+            else ()
+        )
+        if task.desired_state <= TaskState.COMPLETE
+        and task.status.State <= TaskState.RUNNING
+        and task.spec.Resources != resources
+    ]
+    # The second spec is the one to which a failed update would return.
+    specs = specs_in_use(state, service)
+    usages = [_measure_spec(state, scope, service, spec, older) for spec in specs]
+    return Usage(*map(max, zip(*usages, strict=True)))
+
+
+def _measure_spec(
+    state: View | Transaction,
+    scope: AccessScope,
+    service: Service,
+    spec: ServiceSpec,
+    older: Iterable[Usage],
+) -> Usage:
+    """Return the use of a spec's tasks, while the largest of the older tasks fill their slots."""
+    count, task = (
+        _count_tasks(state, scope, replace(service, spec=spec)),
+        _measure_task(spec.TaskTemplate),
+    )
+    surpluses = (
+        [max(old - new, 0) for old in amounts] for new, *amounts in zip(task, *older, strict=True)
+    )
+    return Usage(
+        *(
+            count * new + sum(heapq.nlargest(count, surplus))
+            for new, surplus in zip(task, surpluses, strict=True)
+        )
+    )
+
+
+def _count_tasks(state: View | Transaction, scope: AccessScope, service: Service) -> int:
+    if is_global(service):
+        nodes = state.nodes.scan()
+        return max(sum(may_run_on(scope, n) and meets_constraints(service, n) for n in nodes), 1)
+    if (job := service.spec.Mode.ReplicatedJob) is not None:
+        return min(job.MaxConcurrent or 0, job.TotalCompletions or 0)
+    policy = get_policy(service.spec)
+    return max(get_replicas(service.spec), 0 if policy is None else policy.max_replicas)
+
+
+def _measure_task(spec: TaskSpec) -> Usage:
+    resources = spec.Resources or ResourceRequirements()
+    limit, reserved = resources.Limits or Limit(), resources.Reservations or ResourceObject()
+    return Usage(
+        tasks=1,
+        nano_cpus=max(limit.NanoCPUs, reserved.NanoCPUs),
+        memory_bytes=max(limit.MemoryBytes, reserved.MemoryBytes),
+        tasks_without_cpu_limit=int(not limit.NanoCPUs),
+        tasks_without_memory_limit=int(not limit.MemoryBytes),
+    )
+
+
+def _add(usages: Iterable[Usage]) -> Usage:
+    return Usage(*map(sum, zip(Usage(), *usages, strict=True)))

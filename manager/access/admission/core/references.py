@@ -1,0 +1,203 @@
+"""Check everything outside its spec that a service refers to, and the DNS names that it takes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from api.access.fields.references import (
+    ListedKind,
+    check_reference,
+    check_unlisted,
+    get_listed_names,
+)
+from api.access.ownership import check_name
+from api.access.rights import Rights
+from api.errors import PermissionDenied
+from api.label_values import unquote
+from api.types.container_spec import ContainerSpec
+from api.types.services import ServiceSpec
+from api.types.stacks import NAMESPACE_LABEL
+from manager.access.admission.core.placeholders import fill_plain_placeholders, get_fixed_prefix
+from manager.access.core.placement import get_short_name
+from manager.core.dependencies import find_service, parse_dependencies
+from manager.core.objects.config import Config
+from manager.core.objects.owners import get_owner
+from manager.core.objects.secret import Secret
+from manager.core.secret_labels import SECRET_LABELS, find_secret, parse_secret_names
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.gateway.core.certificate_label import get_certificate_settings
+from manager.secrets.core.names import get_original_name
+
+_SMOKE_LABEL: Final = "skep.rollout.smoke"
+
+
+def check_references(
+    tx: Transaction, rights: Rights, stack: str, spec: ServiceSpec, old: ServiceSpec | None
+) -> None:
+    """Check that a service of a stack may use all that it refers to. Errors: PermissionDenied.
+
+    Unchanged references count too: whoever changes a service's command can read its secrets.
+    """
+    for content in iter_contents(tx, spec):
+        _check_content(rights, stack, content)
+    _check_networks(tx, rights, stack, spec, old)
+    for mount in _get_container(spec).Mounts:
+        if mount.Type == "volume" and mount.Source:
+            _check_volume(rights, stack, mount.Source, spec.Name)
+    _check_services(tx, rights, stack, spec)
+
+
+def check_new_contents(view: View, rights: Rights, spec: ServiceSpec) -> None:
+    """Refuse another scope's secrets and configs before a validation can describe their data.
+
+    Errors:  PermissionDenied.
+    """
+    stored = view.services.find(name=spec.Name)
+    held_ids = {content.id for content in iter_contents(view, stored.spec)} if stored else set()
+    for content in iter_contents(view, spec):
+        kind, name = _get_kind(content), get_original_name(content)
+        listing_stacks = (
+            stack
+            for stack in rights.get_stacks("use", kind) or ()
+            if name in get_listed_names(rights.scopes.by_stack[stack], kind)
+        )
+        if content.id not in held_ids and not any(listing_stacks):
+            rights.require("use", kind, get_owner(content), name)
+
+
+def iter_contents(state: View | Transaction, spec: ServiceSpec) -> Iterator[Secret | Config]:
+    """Yield the stored secrets and configs that a spec mounts, or names in a label."""
+    container = _get_container(spec)
+    # The services of a stack's file have only the names.
+    secrets = (
+        state.secrets.get(r.SecretID) or state.secrets.find(name=r.SecretName)
+        for r in container.Secrets
+    )
+    configs = (
+        state.configs.get(r.ConfigID) or state.configs.find(name=r.ConfigName)
+        for r in container.Configs
+    )
+    yield from filter(None, secrets)
+    yield from filter(None, configs)
+    yield from iter_label_secrets(state, spec.Labels)
+
+
+def iter_label_secrets(state: View | Transaction, labels: Mapping[str, str]) -> Iterator[Secret]:
+    """Yield the stored secrets that a service's labels name."""
+    certificate = get_certificate_settings(labels)
+    names = [name for label in SECRET_LABELS for name in parse_secret_names(labels, label)]
+    names += () if certificate is None else certificate.secrets
+    return filter(None, (find_secret(state, labels, name) for name in names))
+
+
+def _get_container(spec: ServiceSpec) -> ContainerSpec:
+    return spec.TaskTemplate.ContainerSpec or ContainerSpec()
+
+
+def _get_kind(content: Secret | Config) -> ListedKind:
+    return "secret" if isinstance(content, Secret) else "config"
+
+
+def _check_content(rights: Rights, stack: str, content: Secret | Config) -> None:
+    _check_use(rights, stack, _get_kind(content), get_original_name(content), get_owner(content))
+
+
+def _check_use(rights: Rights, stack: str, kind: ListedKind, name: str, owner: str) -> None:
+    check_reference(rights.scopes, stack, kind, name, owner)
+    rights.require("use", kind, stack, name)
+
+
+def _check_networks(
+    tx: Transaction, rights: Rights, stack: str, spec: ServiceSpec, old: ServiceSpec | None
+) -> None:
+    scope = rights.get_scope(stack)
+    for network_id in {config.Target for config in (*spec.TaskTemplate.Networks, *spec.Networks)}:
+        network = tx.networks.get(network_id)
+        if network is None:  # a predefined network, which fields.py judges
+            continue
+        owner = get_owner(network)
+        _check_use(rights, stack, "network", network.spec.Name, owner)
+        if scope is not None and rights.get_scope(owner) is not scope:
+            held = set() if old is None else _list_dns_names(old, stack, network_id)
+            for name in sorted(_list_dns_names(spec, stack, network_id) - held):
+                _check_shared_name(rights, stack, name, spec.Name, network.spec.Name)
+
+
+def _list_dns_names(spec: ServiceSpec, stack: str, network_id: str) -> set[str]:
+    """Return the names that a service chooses on a shared network, except its hidden alias."""
+    configs = [c for c in (*spec.TaskTemplate.Networks, *spec.Networks) if c.Target == network_id]
+    aliases = {alias for config in configs for alias in config.Aliases}
+    aliases.discard(get_short_name(spec.Name, stack))
+    return {spec.Name, _get_container(spec).Hostname, *aliases} - {""} if configs else set()
+
+
+def _check_shared_name(rights: Rights, stack: str, name: str, service: str, network: str) -> None:
+    """Allow only names that the scope has reserved: any other may be in use on another network."""
+    filled = fill_plain_placeholders(name, service)
+    reserving_stack = rights.scopes.find_reserving_stack(filled or "")
+    if (
+        filled is None
+        or "." in filled
+        or rights.get_scope(reserving_stack) is not rights.get_scope(stack)
+        or _may_become_foreign(rights, stack, name, service)
+    ):
+        raise PermissionDenied(
+            f"the name {name[:100]} of service {service} could hide another scope's service or a "
+            f"domain on the shared network {network}: begin it with {stack}_, and use no dots"
+        )
+
+
+def _check_volume(rights: Rights, stack: str, source: str, service: str) -> None:
+    """Check a volume's name. Only its node knows its owner, and checks that when a task starts."""
+    rights.require("use", "volume", stack, source)
+    scope, (prefix, is_whole) = rights.get_scope(stack), get_fixed_prefix(source, service)
+    if scope is None or (is_whole and prefix in scope.Volumes):
+        return
+    if is_whole:
+        check_name(rights, "volume", prefix, stack)
+        check_unlisted(rights.scopes, "volume", prefix)
+    elif _may_become_foreign(rights, stack, source, service):
+        raise PermissionDenied(
+            f"the volume name {source[:100]} of service {service} could become a name of another "
+            f"scope: begin it with {stack}_, or with the service's name and a separator"
+        )
+
+
+def _may_become_foreign(rights: Rights, stack: str, name: str, service: str) -> bool:
+    """Return whether a name's placeholders could yield a name that is reserved for others."""
+    prefix, is_whole = get_fixed_prefix(name, service)
+    if is_whole:
+        return False
+    scope, scopes = rights.get_scope(stack), rights.scopes
+    reserving_scope = rights.get_scope(scopes.find_reserving_stack(f"{prefix}0"))
+    return (
+        not prefix
+        or reserving_scope not in (None, scope)
+        or any(
+            reserved.lower().startswith(prefix.lower())
+            for other in scopes.by_name.values()
+            if other is not scope
+            for reserved in (*other.stacks, *other.Volumes)
+        )
+    )
+
+
+def _check_services(tx: Transaction, rights: Rights, stack: str, spec: ServiceSpec) -> None:
+    """Check the services that a service waits for, and the job that its rollouts start."""
+    scope, smoke_test = rights.get_scope(stack), unquote(spec.Labels.get(_SMOKE_LABEL, ""))
+    for name in filter(None, [smoke_test, *(d.name for d in parse_dependencies(spec))]):
+        service = find_service(tx, spec, name)
+        if service is not None:
+            owner = get_owner(service)
+        elif NAMESPACE_LABEL in spec.Labels:
+            continue  # STACK_NAME may be created later
+        else:
+            owner = rights.scopes.find_reserving_stack(name) or stack
+        if scope is not None and rights.get_scope(owner) is not scope:
+            raise PermissionDenied(
+                f"the stack {stack} lacks the right 'use service' on {name}, which is outside its "
+                "scope"
+            )
+        rights.require("use", "service", owner, name)

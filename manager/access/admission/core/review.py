@@ -1,0 +1,67 @@
+"""A transaction under review: its changes, and the rights of the user who made them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, TypeVar
+
+from msgspec.structs import replace
+
+from api.access.operation import Resource
+from api.access.rights import Requirement, Rights
+from manager.core.objects.meta import StoredObject
+from manager.core.store.query import Rows
+from manager.core.store.tables import STACK_REVISIONS, Table
+from manager.core.store.transaction import Transaction
+
+T = TypeVar("T", bound=StoredObject)
+
+
+class Review:
+    """The state that the rules share.
+
+    changes:      the old and the new object, by kind and id. None stands for no object.
+    service_ids:  the services whose revisions, rollouts and tasks may change too.
+    is_undo:      the change undoes a stack's deploy, which the scope's limits never prevent.
+    """
+
+    def __init__(self, tx: Transaction, rights: Rights, *, is_undo: bool = False) -> None:
+        self.tx = tx
+        self.rights = rights
+        self.changes: dict[str, dict[str, tuple[Any, Any]]] = {}
+        for table, old, new in tx.changes():
+            changed = new or old
+            assert changed is not None
+            self.changes.setdefault(table.kind, {})[changed.id] = old, new
+        self.service_ids: set[str] = set()
+        self.is_undo = is_undo or any(
+            old and new and not old.state.is_final
+            for old, new in self.list_changes(STACK_REVISIONS)
+        )
+
+    def list_changes(self, table: Table[T]) -> list[tuple[T | None, T | None]]:
+        """Return the old and the new state of each changed object of a table."""
+        return [*self.changes.get(table.kind, {}).values()]
+
+    def get_old(self, table: Table[T], object_id: str) -> T | None:
+        """Return an object as it was before the change."""
+        change = self.changes.get(table.kind, {}).get(object_id)
+        return self.tx.rows(table).get(object_id) if change is None else change[0]
+
+    def list_owned_rows(self) -> list[tuple[Resource, Rows[Any]]]:
+        """Return the tables of the objects that a stack consists of."""
+        tx = self.tx
+        return [
+            ("service", tx.services),
+            ("network", tx.networks),
+            ("secret", tx.secrets),
+            ("config", tx.configs),
+        ]
+
+    def require_entitlements(
+        self, stack: str, subject: str, requirements: Iterable[Requirement]
+    ) -> None:
+        """Check an object's requirements; a refusal names `subject`. Errors: PermissionDenied."""
+        self.rights.require_entitlements(
+            stack, (replace(r, field=f"{r.field} of {subject}") for r in requirements)
+        )

@@ -1,0 +1,158 @@
+"""The rule for services."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from api import identity_labels
+from api.access.rights import AdminRequired
+from api.errors import PermissionDenied
+from api.label_values import unquote
+from api.types.services import ServiceMode, ServiceSpec
+from manager.access.admission.core.fields import list_service_requirements
+from manager.access.admission.core.limits import check_hosts, list_new_port_requirements
+from manager.access.admission.core.owners import (
+    check_owner_kept,
+    choose_new_owner,
+    store_owner,
+)
+from manager.access.admission.core.references import check_references
+from manager.access.admission.core.review import Review
+from manager.core.objects.owners import get_owner
+from manager.core.objects.rollout import RolloutState
+from manager.core.objects.service import Service
+from manager.core.rollout.changes import stable_service
+from manager.core.store.tables import ROLLOUTS, SERVICES
+from manager.trust.core.checks import parse_image
+from registry.core.auth import MalformedAuth, auth_from_header
+
+
+def admit_service(review: Review, old: Service | None, new: Service | None) -> None:
+    """Judge the creation, change or removal of a service. Errors: PermissionDenied."""
+    rights = review.rights
+    if old is None:
+        assert new is not None
+        stack = choose_new_owner(review, "service", new)
+        _check_claims(review, stack, new)
+        _admit_spec(review, stack, None, new)
+        review.service_ids.add(new.id)
+        return
+    stack, name = get_owner(old), old.spec.Name
+    if new is None or new.is_removed:
+        rights.require("delete", "service", stack, name)
+    elif not _is_control(old, new) and not _is_abort(review, old, new):
+        rights.require("update", "service", stack, name)
+        check_owner_kept("service", old, new)
+        _admit_spec(review, stack, old, new)
+    elif old.id not in review.changes.get(ROLLOUTS.kind, ()) or not rights.allows(
+        "control", "rollout", stack
+    ):
+        rights.require("control", "service", stack, name)
+    review.service_ids.add(old.id)
+
+
+def require_held_entitlements(review: Review, service: Service) -> None:
+    """Check the entitlements that a service held before the change. Errors: PermissionDenied."""
+    stack = get_owner(service)
+    stable = _find_stable_side(review, service)
+    for side in (service,) if stable is None else (service, stable):
+        _require_entitlements(review, stack, side.spec)
+
+
+def _find_stable_side(review: Review, old: Service) -> Service | None:
+    """Return the stable side of the rollout that a service was in before the change."""
+    rollout = review.get_old(ROLLOUTS, old.id)
+    if rollout is None or rollout.is_finished:
+        return None
+    return stable_service(review.tx, old, rollout)
+
+
+def _is_abort(review: Review, old: Service, new: Service) -> bool:
+    """Return whether a change ends a rollout, and does nothing but return to the stable side."""
+    rollout = review.tx.rollouts.get(new.id)
+    if rollout is None or rollout.state is not RolloutState.ABORTED:
+        return False
+    stable = _find_stable_side(review, old)
+    return stable is not None and _is_control(stable, new) and new.spec.Mode == old.spec.Mode
+
+
+def _is_control(old: Service, new: Service) -> bool:
+    """Return whether a change at most scales or restarts a service."""
+
+    def without_controls(spec: ServiceSpec) -> ServiceSpec:
+        template = replace(spec.TaskTemplate, ForceUpdate=0)
+        return replace(spec, Mode=ServiceMode(), TaskTemplate=template)
+
+    is_same_spec = without_controls(old.spec) == without_controls(new.spec)
+    return is_same_spec and old.registry_auth == new.registry_auth
+
+
+def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -> None:
+    old_spec = None if old is None else old.spec
+    _require_entitlements(review, stack, new.spec)
+    if old is not None:
+        require_held_entitlements(review, old)
+        _check_registry_auth(old, new)
+    check_references(review.tx, review.rights, stack, new.spec, old_spec)
+    _check_audience(review, stack, new)
+    if not review.is_undo:
+        ports = list_new_port_requirements(new.spec, old_spec, review.rights.get_scope(stack))
+        review.require_entitlements(stack, f"service {new.spec.Name}", ports)
+        check_hosts(review, stack, new.spec, old_spec)
+    store_owner(review, SERVICES, new, stack)
+
+
+def _require_entitlements(review: Review, stack: str, spec: ServiceSpec) -> None:
+    requirements = list_service_requirements(spec, stack, review.rights.get_scope(stack))
+    review.require_entitlements(stack, f"service {spec.Name}", requirements)
+
+
+def _check_claims(review: Review, stack: str, new: Service) -> None:
+    """Refuse a name whose slots are still bound to the volumes of another scope."""
+    name, rights = new.spec.Name, review.rights
+    for claim in review.tx.claims.scan():
+        is_foreign = rights.get_scope(get_owner(claim)) is not rights.get_scope(stack)
+        if is_foreign and claim.service_name.lower() == name.lower():
+            rights.require("use", "claim", get_owner(claim), claim.name)
+
+
+def _check_audience(review: Review, stack: str, service: Service) -> None:
+    """Refuse a token for Vault, with which a task would get around the scope's `VaultPaths`."""
+    audience = unquote(service.spec.Labels.get(identity_labels.AUDIENCE, ""))
+    scope = review.rights.get_scope(stack)
+    if audience == identity_labels.VAULT_AUDIENCE and not (scope and "*" in scope.VaultPaths):
+        raise AdminRequired(
+            review.rights.user,
+            f"the audience {audience} of service {service.spec.Name} (its tasks could read any "
+            "path, and the scope's VaultPaths do not include *)",
+        )
+
+
+def _check_registry_auth(old: Service, new: Service) -> None:
+    """Refuse to send stored credentials to another registry than the one that they came with."""
+    stored = ((old.registry_auth, old.spec), (old.previous_registry_auth, old.previous_spec))
+    registries = {
+        _get_registry(spec) for auth, spec in stored if spec and auth == new.registry_auth
+    }
+    registry = _get_registry(new.spec)
+    if not registries or registry in registries:
+        return
+    if _has_credentials(new.registry_auth):
+        raise PermissionDenied(
+            f"the stored credentials of service {new.spec.Name} are not for the registry "
+            f"{registry}: replace them with `docker service update --with-registry-auth`"
+        )
+
+
+def _has_credentials(header: str) -> bool:
+    """Return whether a header has a secret. Docker's client sends one also without a login."""
+    try:
+        auth = auth_from_header(header)
+    except MalformedAuth:
+        return False
+    return bool(auth and (auth.password or auth.auth or auth.identitytoken or auth.registrytoken))
+
+
+def _get_registry(spec: ServiceSpec) -> str:
+    image = parse_image(spec)
+    return "" if image is None else image.domain

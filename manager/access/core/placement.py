@@ -1,0 +1,83 @@
+"""Apply a service's scope to its tasks' nodes, and to its names on shared networks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import ClassVar
+
+from msgspec.structs import replace
+
+from api.access.scopes import ScopeIndex
+from api.types.access import AccessPolicy, AccessScope
+from api.types.nodes import NodeAvailability
+from manager.access.core.nodes import list_scope_constraints, may_run_on
+from manager.access.core.state import get_access_policy
+from manager.core.objects.network import Network
+from manager.core.objects.node import Node
+from manager.core.objects.owners import get_owner
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.scheduler.constraint import Constraint
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+
+
+class _IndexCache:
+    """The scopes of the last policy. A policy is not hashable, so it is compared by identity."""
+
+    last: ClassVar[tuple[AccessPolicy, ScopeIndex] | None] = None
+
+
+def find_scope(state: View | Transaction, owned: Service | Network | None) -> AccessScope | None:
+    """Return the scope of an object's owner; None if it has none, or access control is off."""
+    policy = get_access_policy(state)
+    if policy is None or owned is None:
+        return None
+    cached = _IndexCache.last
+    if cached is None or cached[0] is not policy:
+        cached = _IndexCache.last = policy, ScopeIndex(policy.Scopes)
+    return cached[1].by_stack.get(get_owner(owned))
+
+
+def get_task_constraints(state: View | Transaction, task: Task) -> tuple[Constraint, ...]:
+    """Return the constraints that a task has from the scope of its service."""
+    return list_scope_constraints(find_scope(state, state.services.get(task.service_id)))
+
+
+def restrict_nodes(
+    state: View | Transaction, service: Service, nodes: Iterable[Node]
+) -> Iterable[Node]:
+    """Return the nodes as a service must see them: those that its scope excludes are paused.
+
+    A paused node gets no new tasks, and keeps those that it has.
+    """
+    scope = find_scope(state, service)
+    if scope is None:
+        return nodes
+    return [
+        replace(node, spec=replace(node.spec, Availability=NodeAvailability.PAUSE))
+        if node.spec.Availability == NodeAvailability.ACTIVE and not may_run_on(scope, node)
+        else node
+        for node in nodes
+    ]
+
+
+def is_outside_scope(state: View | Transaction, service: Service, other: Service | Network) -> bool:
+    """Return whether a restricted user has written a service, and `other` is outside its scope."""
+    scope = find_scope(state, service) if service.owner else None
+    return scope is not None and scope != find_scope(state, other)
+
+
+def find_hidden_alias(view: View, service: Service | None, network: Network | None) -> str:
+    """Return a service's alias that must not resolve on a network; "" if all may.
+
+    On a shared network, the short name `db` would hide the `db` of every other member's stack.
+    """
+    if service is None or network is None or not is_outside_scope(view, service, network):
+        return ""
+    return get_short_name(service.spec.Name, service.owner)
+
+
+def get_short_name(service_name: str, stack: str) -> str:
+    """Return a service's name in its stack's file, which clients add as an alias; else ""."""
+    return service_name.removeprefix(f"{stack}_") if service_name.startswith(f"{stack}_") else ""
