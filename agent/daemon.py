@@ -24,7 +24,9 @@ from agent.startup.root_cgroup import leave_root_cgroup
 from agent.startup.system_stop import should_stop_containers
 from agent.swarm.resume import resume
 from api.access.control import AccessControl
+from api.access.identity import AccessSource
 from api.access.request import AccessRequest, OwnedObject
+from api.audit.recorder import DAEMON, DIRECTORY_NAME, AuditEnv, AuditRecorder
 from api.errors import SkepError
 from api.http.app import Api, build_default_headers
 from api.http.enforcer import PolicyEnforcer
@@ -113,7 +115,9 @@ async def _serve(
     engine.containers.scopes.set_source(swarm.access)
     enforcer = PolicyEnforcer(swarm.access, partial(_find_owner, engine))
     swarm.access.on_change.append(enforcer.end_revoked_streams)
-    app = Api(AccessControl(enforcer))
+    audit = _create_audit_recorder(config.settings, swarm.access, engine)
+    app = Api(AccessControl(enforcer, audit))
+    app.state.audit = audit
     app.state.enforcer = enforcer
     app.state.access_replica = swarm.access
     swarm_wiring.install_networks(swarm, app, engine)
@@ -148,9 +152,19 @@ async def _serve(
     log.info("daemon.stopping", containers_stop=not live_settings.current.live_restore)
     await metrics_server.stop(_STREAM_GRACE_S)
     await server.stop(_STREAM_GRACE_S)
+    await audit.close()
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")
+
+
+def _create_audit_recorder(
+    settings: Settings, source: AccessSource, engine: Engine
+) -> AuditRecorder:
+    directory, find_owner = settings.data_root / DIRECTORY_NAME, partial(_find_owner, engine)
+    return AuditRecorder(
+        AuditEnv(directory=directory, process=DAEMON, source=source, find_owner=find_owner)
+    )
 
 
 def _find_owner(engine: Engine, request: AccessRequest) -> OwnedObject:

@@ -21,6 +21,7 @@ from agent.core.addresses import HostInterfaces
 from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import get_manager_unavailable_error
+from agent.routes import audit as audit_routes
 from agent.routes import networks as network_routes
 from agent.routes import openapi as openapi_routes
 from agent.routes import swarm as swarm_routes
@@ -33,6 +34,7 @@ from agent.swarm.info import SwarmView
 from agent.swarm.networks import NodeNetworksEnv
 from agent.swarm.node import SwarmNode
 from api.access.control import AccessControl
+from api.audit.recorder import DIRECTORY_NAME
 from api.http import auth_routes
 from api.http.app import Api
 from api.http.listeners import Listener, ListenerAccess, listen
@@ -102,7 +104,11 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
     settings = swarm.config.settings
     file = DiskNodeFile(settings.data_root / "swarm")
     launcher = SubprocessLauncher(
-        swarm.socket, swarm.config.log_level, swarm.config.log_format, swarm.config.auto_unlock
+        swarm.socket,
+        swarm.config.log_level,
+        swarm.config.log_format,
+        swarm.config.auto_unlock,
+        settings.data_root / DIRECTORY_NAME,
     )
     clock = SystemClock()
 
@@ -162,6 +168,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
     )
     app.include_router(swarm_routes.router)
     app.include_router(auth_routes.router)
+    app.include_router(audit_routes.router)
     app.include_router(openapi_routes.router)
     app.add_forwarder(lambda inner: ManagerProxy(inner, proxy_env))
     app.add_forwarder(lambda inner: TaskProxy(inner, proxy_env, engine.containers))

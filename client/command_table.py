@@ -79,6 +79,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
     ),
     "Observe and debug": (
         Entry("events", "client.commands.events:EVENTS", "print the events of objects, tasks and containers on all nodes"),
+        Entry("audit", "client.commands.audit:AUDIT", "show who changed, entered or read what, and who was refused"),
         Entry("status", "client.commands.status:STATUS", "show what is wrong, and what is changing"),
         Entry("top", "client.commands.top:TOP", "show the CPU, memory and network usage of nodes, services and tasks"),
 

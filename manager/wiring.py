@@ -17,6 +17,7 @@ import grpc.aio
 
 from api.access.control import AccessControl
 from api.addresses import local_address
+from api.audit.recorder import DIRECTORY_NAME
 from api.http import auth_routes
 from manager.access.rpc import AccessService
 from manager.access.source import ManagerAccess
@@ -46,6 +47,7 @@ from manager.lifecycle.process import ReadyNotice, run_process
 from manager.ports.issuer import Issuer
 from manager.routes import access as access_routes
 from manager.routes import (
+    audit,
     autoscalers,
     claims,
     cluster,
@@ -104,6 +106,7 @@ if TYPE_CHECKING:
 ROUTES = (
     access_routes,
     auth_routes,
+    audit,
     autoscalers,
     claims,
     cluster,
@@ -146,20 +149,25 @@ async def run(
     clock = SystemClock()
     state = StateDirectory(options.state_dir, Keys(options.state_dir, clock.now_s))
     auto_unlock = _create_auto_unlock(options, state, clock)
-    manager_access = ManagerAccess.create(access)
-    await run_process(
-        options,
-        init_config,
-        state=state,
-        clock=clock,
-        open_manager=partial(_open_manager, state, clock, manager_access, auto_unlock),
-        auto_unlock=auto_unlock,
-        on_unlock_attempt=on_unlock_attempt if auto_unlock else lambda _: None,
-        on_ready=on_ready,
-        stop=stop,
-        access=manager_access.control,
-        get_authority=manager_access.source.get_authority,
+    manager_access = ManagerAccess.create(
+        options.audit_dir or options.state_dir / DIRECTORY_NAME, access
     )
+    try:
+        await run_process(
+            options,
+            init_config,
+            state=state,
+            clock=clock,
+            open_manager=partial(_open_manager, state, clock, manager_access, auto_unlock),
+            auto_unlock=auto_unlock,
+            on_unlock_attempt=on_unlock_attempt if auto_unlock else lambda _: None,
+            on_ready=on_ready,
+            stop=stop,
+            access=manager_access.control,
+            get_authority=manager_access.source.get_authority,
+        )
+    finally:
+        await manager_access.recorder.close()
 
 
 def _create_auto_unlock(
@@ -335,6 +343,8 @@ def _create_app(
     app.add_forwarder(
         lambda inner: TunnelForwarder(inner, tunnels, cluster_env.store.view, access.control)
     )
+    app.state.audit = access.recorder
+    app.state.manager_client = client
     app.state.cluster_env = cluster_env
     app.state.manager_env = manager_env
     app.state.events_env = EventsEnv(

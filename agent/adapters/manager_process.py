@@ -50,12 +50,14 @@ class SubprocessLauncher:
         log_level: str = "info",
         log_format: str = "text",
         auto_unlock: AutoUnlockSettings | None = None,
+        audit_dir: Path | None = None,
     ) -> None:
         self._has_auto_unlock = auto_unlock is not None
         self._common_flags = (
             *("--socket", str(socket)),
             *("--log-level", log_level),
             *("--log-format", log_format),
+            *(("--audit-dir", str(audit_dir)) if audit_dir else ()),
             *(("--auto-unlock", msgspec.json.encode(auto_unlock).decode()) if auto_unlock else ()),
         )
 

@@ -49,10 +49,24 @@ class Authorizer(Protocol):
 
 
 class AccessRecorder(Protocol):
-    """Records requests, as an audit log does."""
+    """Records requests. `AuditRecorder` documents the methods."""
 
-    def record(self, request: AccessRequest, result: AccessResult, error: Exception | None) -> None:
-        """Record a request that has ended. This must not block."""
+    def is_on(self, principal: Principal, path: str) -> bool:
+        """Return whether a request may need a record."""
+        ...
+
+    def begin(self, request: AccessRequest) -> None:
+        """Give an allowed request annotations, if it is to be recorded. Errors: Unavailable."""
+        ...
+
+    async def record_opening(self, request: AccessRequest) -> None:
+        """Record a request whose stream is about to carry data."""
+        ...
+
+    async def record(
+        self, request: AccessRequest, result: AccessResult, error: Exception | None
+    ) -> None:
+        """Record the end of a request."""
         ...
 
 
@@ -70,53 +84,76 @@ class AccessControl:
     authorizer: Authorizer | None = None
     recorder: AccessRecorder | None = None
 
-    def is_needed(self, principal: Principal) -> bool:
-        """Return whether the requests of a principal must pass `check`."""
-        authorizer = self.authorizer
-        return self.recorder is not None or not (
-            authorizer is None or authorizer.is_exempt(principal)
-        )
+    def is_needed(self, principal: Principal, path: str) -> bool:
+        """Return whether a request must pass `check`."""
+        if self.authorizer is not None and not self.authorizer.is_exempt(principal):
+            return True
+        return self.recorder is not None and self.recorder.is_on(principal, path)
 
-    def check(self, principal: Principal, method: str, path: str) -> CheckedRequest:
+    def check(
+        self, principal: Principal, method: str, path: str, query: bytes = b""
+    ) -> CheckedRequest:
         """Authorize a request before the block that serves it, and record it afterwards.
 
         Errors:  any error of the authorizer; PageNotFound if the table has no such operation, so
                  that a route without a row cannot bypass the policy.
         """
-        if not self.is_needed(principal):
+        if not self.is_needed(principal, path):
             return nullcontext()
         is_enforced = self.authorizer is not None and self.authorizer.is_enforced(principal)
         match = find_operation(method, path)
         if match is not None:
-            return _RequestCheck(self, AccessRequest(match[0], principal, match[1]), is_enforced)
+            request = AccessRequest(match[0], principal, match[1], path, query)
+            return _RequestCheck(self.authorizer, self._get_recorder(request), request, is_enforced)
         if is_enforced:
             raise PageNotFound
         return nullcontext()
+
+    async def record_refusal(
+        self, principal: Principal, method: str, path: str, error: Exception
+    ) -> None:
+        """Record a request that was refused before it reached `check`."""
+        if (match := find_operation(method, path)) is not None:
+            request = AccessRequest(match[0], principal, match[1], path)
+            if (recorder := self._get_recorder(request)) is not None:
+                await _record(recorder, request, AccessResult.REFUSED, error)
+
+    def _get_recorder(self, request: AccessRequest) -> AccessRecorder | None:
+        recorder = self.recorder
+        is_on = recorder is not None and recorder.is_on(request.principal, request.path)
+        return recorder if is_on else None
 
 
 class _RequestCheck:
     """The context manager of one request; a class, since a generator costs twice as much."""
 
-    __slots__ = ("_control", "_is_enforced", "_request", "_untrack")
+    __slots__ = ("_authorizer", "_is_enforced", "_recorder", "_request", "_untrack")
 
-    def __init__(self, control: AccessControl, request: AccessRequest, is_enforced: bool) -> None:
-        self._control = control
+    def __init__(
+        self,
+        authorizer: Authorizer | None,
+        recorder: AccessRecorder | None,
+        request: AccessRequest,
+        is_enforced: bool,
+    ) -> None:
+        self._authorizer = authorizer
+        self._recorder = recorder
         self._request = request
         self._is_enforced = is_enforced
         self._untrack: Callable[[], None] | None = None
 
     async def __aenter__(self) -> AccessRequest:
-        authorizer, request = self._control.authorizer, self._request
-        if authorizer is None:
-            return request
-        if self._is_enforced:
+        authorizer, request = self._authorizer, self._request
+        if authorizer is not None and self._is_enforced:
             try:
                 authorizer.authorize(request)
             except Exception as error:
-                self._record(error)
+                await self.__aexit__(None, error, None)
                 raise
+        if self._recorder is not None:
+            self._recorder.begin(request)
         # A stream that began without a policy must also end when one forbids it.
-        if request.operation.transfer is not Transfer.BUFFERED:
+        if authorizer is not None and request.operation.transfer is not Transfer.BUFFERED:
             self._untrack = authorizer.track(request)
         return request
 
@@ -128,17 +165,20 @@ class _RequestCheck:
     ) -> None:
         if self._untrack is not None:
             self._untrack()
-        self._record(error)
+        if self._recorder is not None:
+            await _record(self._recorder, self._request, _get_result(self._request, error), error)
 
-    def _record(self, error: BaseException | None) -> None:
-        recorder, request = self._control.recorder, self._request
-        if recorder is None:
-            return
-        try:
-            failure = error if isinstance(error, Exception) else None
-            recorder.record(request, _get_result(request, error), failure)
-        except Exception:  # the request has already ended, so its result must stand
-            log.exception("access.not_recorded", operation=request.operation.name)
+
+async def _record(
+    recorder: AccessRecorder,
+    request: AccessRequest,
+    result: AccessResult,
+    error: BaseException | None,
+) -> None:
+    try:
+        await recorder.record(request, result, error if isinstance(error, Exception) else None)
+    except Exception:  # the request has already ended, so its result must stand
+        log.exception("access.not_recorded", operation=request.operation.name)
 
 
 def _get_result(request: AccessRequest, error: BaseException | None) -> AccessResult:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
@@ -30,35 +31,74 @@ class OwnedObject(Struct, frozen=True):
 Detail = str | int | bool | list[str]
 
 
-class Annotations(Struct):
-    """The facts that a route adds to a request's audit record. They must hold no secret.
+class AccessResult(StrEnum):
+    """How a request ended."""
 
-    name, stack:  the object's name and owner, if the path does not tell them.
-    user:         the user who tries to log in.
-    error:        a failure that the route reports inside a successful response.
+    SUCCEEDED = "succeeded"
+    STARTED = "started"  # a session has begun; a second record reports its end
+    REFUSED = "refused"  # by the policy
+    REVOKED = "revoked"  # the principal lost its rights while the request ran
+    FAILED = "failed"
+    CANCELLED = "cancelled"  # the client disconnected, or the server stopped
+    UNKNOWN = "unknown"  # the leader was lost, so the change may or may not be made
+
+
+@dataclass(slots=True, repr=False)
+class Exchange:
+    """The parts of a request and its response from which the audit log picks. Some are secret.
+
+    body:      the decoded body, if it is valid.
+    response:  the response's body, or the last chunk of its stream.
+    is_cut:    the stream has not reached its end.
     """
 
+    path: str = ""
+    query: bytes = b""
+    has_body: bool = False
+    body: object = None
+    status: int = 0
+    response: bytes = b""
+    is_cut: bool = False
+
+
+class Annotations(Struct):
+    """The facts for a request's audit record. Those that a route adds must hold no secret.
+
+    name, stack:   the object's name and owner, if the path does not tell them.
+    user:          the user who tries to log in.
+    error:         a failure that the route reports inside a successful response.
+    opening:       the result that was recorded when the response's stream began.
+    is_delegated:  the daemon has passed the request to its manager, which records it.
+    """
+
+    request_id: str = ""
     name: str = ""
     stack: str = ""
     user: str = ""
     error: str = ""
     details: dict[str, Detail] = field(default_factory=dict)
+    owned: OwnedObject | None = None
+    exchange: Exchange = field(default_factory=Exchange)
+    opening: AccessResult | None = None
+    is_delegated: bool = False
 
 
 class AccessRequest(Struct):
-    """A principal's request for an operation. The authorizer fills in the fields after `target`.
+    """A principal's request for an operation. The authorizer fills in the fields after `query`.
 
     target:      the name or id in the request's path, as the client wrote it; "" if there is none.
     user:        the principal's name in grants; "" without a policy, or if it is unknown.
     rights:      None if nothing restricts the request: for an administrator, or without a policy.
     expires_s:   when the principal's credential expires, in seconds since the epoch.
     is_revoked:  the request was cancelled because the principal lost its rights.
-    annotations: None unless the audit log is on.
+    annotations: None unless the audit log records the request.
     """
 
     operation: Operation
     principal: Principal
     target: str = ""
+    path: str = ""
+    query: bytes = b""
     user: str = ""
     rights: Rights | None = None
     owned: OwnedObject | None = None
@@ -74,13 +114,3 @@ class AccessRequest(Struct):
             known.name, known.stack = name or known.name, stack or known.stack
             known.user, known.error = user or known.user, error or known.error
             known.details |= {key: value for key, value in details.items() if value not in ("", [])}
-
-
-class AccessResult(StrEnum):
-    """How a request ended."""
-
-    SUCCEEDED = "succeeded"
-    REFUSED = "refused"  # by the policy
-    REVOKED = "revoked"  # the principal lost its rights while the request ran
-    FAILED = "failed"
-    CANCELLED = "cancelled"  # the client disconnected, or the server stopped

@@ -91,6 +91,9 @@ SKEP_OPERATIONS: Final = (
     Operation("CredentialList", "GET /cluster/access/credentials", "list", "access", MANAGER, reach=SELF),
     Operation("CredentialDelete", "DELETE /cluster/access/credentials/{id}", "delete", "access", LEADER, reach=SELF),
 
+    Operation("AuditSearch", "GET /cluster/audit", "list", "audit", MANAGER_LOCAL, reach=FILTERED),
+    Operation("LocalAuditSearch", "GET /skep/audit", "list", "audit", EVERY_NODE | MANAGER_LOCAL, reach=CLUSTER),
+
     Operation("TrustPolicyInspect", "GET /cluster/trust", "inspect", "cluster", MANAGER, reach=SHARED),
     Operation("TrustPolicyApply", "POST /cluster/trust", "update", "cluster", LEADER),
     Operation("TrustPolicyDelete", "DELETE /cluster/trust", "update", "cluster", LEADER),

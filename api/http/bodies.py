@@ -20,6 +20,7 @@ from starlette.types import Receive, Scope, Send
 from api.errors import InvalidArgument, SkepError
 from api.go_json import build_normalizer
 from api.http.hijack import get_connection
+from api.http.principals import get_annotations
 from api.json_errors import describe_json_error
 from api.json_keys import KeyScanner, check_value_count
 from process.tasks import race
@@ -58,13 +59,17 @@ def body(kind: type[Any], *, optional: bool = False) -> Any:
 
     async def read(request: Request) -> Any:
         raw = await read_json(request)
-        if len(raw) > INLINE_LIMIT_BYTES:
-            return await asyncio.to_thread(decode, raw)
-        if raw:
-            return decode(raw)
-        if optional:
-            return kind()
-        raise InvalidArgument(_EMPTY_BODY_MESSAGE)
+        if not raw:
+            if optional:
+                return kind()
+            raise InvalidArgument(_EMPTY_BODY_MESSAGE)
+        if (known := get_annotations(request.scope)) is not None:
+            known.exchange.has_body = True
+        is_large = len(raw) > INLINE_LIMIT_BYTES
+        value = await asyncio.to_thread(decode, raw) if is_large else decode(raw)
+        if known is not None:
+            known.exchange.body = value
+        return value
 
     _JSON_BODIES[read] = kind, optional
     return Depends(read)

@@ -22,7 +22,7 @@ from api.access.principal import (
     decode_principal,
     encode_principal,
 )
-from api.access.request import AccessRequest, Detail
+from api.access.request import AccessRequest, Annotations, Detail
 from api.http.hijack import get_connection
 from api.http.unix_peers import identify_unix_peer, is_unix_peer
 
@@ -71,6 +71,12 @@ def get_rights(scope: Scope) -> Rights | None:
     """Return the rights that limit a request; None for an administrator, or without a policy."""
     request = get_access_request(scope)
     return None if request is None else request.rights
+
+
+def get_annotations(scope: Scope) -> Annotations | None:
+    """Return the facts for a request's audit record; None if it gets no record."""
+    request: AccessRequest | None = scope.get("state", {}).get(ACCESS_KEY)
+    return None if request is None else request.annotations
 
 
 def annotate(

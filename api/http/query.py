@@ -12,6 +12,7 @@ from starlette.datastructures import QueryParams
 from api.errors import InvalidArgument
 from api.filters import Filters, parse_filters
 from api.http.bodies import read_body
+from api.http.principals import get_annotations
 from api.versions import Version
 
 _LENIENT_FALSE = frozenset({"", "0", "no", "false", "none"})
@@ -120,7 +121,10 @@ async def _parse_query_and_form(request: Request) -> Arguments:
     if media_type != _FORM_TYPE:
         return await _parse_query(request)
     form = await read_body(request, _FORM_LIMIT_BYTES)
-    return Arguments(QueryParams(form + b"&" + request.scope["query_string"]))
+    query = form + b"&" + request.scope["query_string"]
+    if (known := get_annotations(request.scope)) is not None:
+        known.exchange.query = query
+    return Arguments(QueryParams(query))
 
 
 Query = Annotated[Arguments, Depends(_parse_query)]

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from api.access.control import AccessControl
 from api.access.request import AccessRequest, OwnedObject
+from api.audit.recorder import MANAGER, AuditEnv, AuditRecorder
 from api.http.enforcer import PolicyEnforcer
 from api.types.access import AccessPolicy, Credential, User
 from manager.access.core.state import get_access_policy
@@ -16,6 +18,7 @@ from manager.core.objects.access import ACCESS_SETTINGS_ID
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import ACCESS_SETTINGS, CREDENTIALS, USERS
 from manager.core.store.watch import WatchFilter
+from manager.ports.outcomes import NotDone, OutcomeUnknown
 from manager.store.replicated_store import ReplicatedStore
 from manager.tunnel.core.references import TaskFinder
 
@@ -67,14 +70,26 @@ class ManagerAccess:
 
     source: StoreAccessSource
     enforcer: PolicyEnforcer
+    recorder: AuditRecorder
     control: AccessControl
 
     @staticmethod
-    def create(control: AccessControl | None = None) -> ManagerAccess:
-        """Return a check that enforces the stored policy, unless `control` replaces it."""
+    def create(audit_dir: Path, control: AccessControl | None = None) -> ManagerAccess:
+        """Return a check that enforces and audits the stored policy, unless `control` replaces it."""
         source = StoreAccessSource()
         enforcer = PolicyEnforcer(source, source.find_owner)
-        return ManagerAccess(source, enforcer, control or AccessControl(enforcer))
+        audit_env = AuditEnv(
+            directory=audit_dir,
+            process=MANAGER,
+            source=source,
+            find_owner=source.find_owner,
+            retried_errors=(NotDone,),
+            unknown_errors=(OutcomeUnknown,),
+        )
+        recorder = AuditRecorder(audit_env)
+        return ManagerAccess(
+            source, enforcer, recorder, control or AccessControl(enforcer, recorder)
+        )
 
 
 async def follow_access_changes(

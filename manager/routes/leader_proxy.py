@@ -47,6 +47,7 @@ class ForwardedState:
 
 
 READ_METHODS = frozenset({"GET", "HEAD"})
+_ASKED_OF_EVERY_MANAGER = Server.EVERY_NODE | Server.MANAGER_LOCAL
 _PAGE_NOT_FOUND = PageNotFound().message.encode()
 
 
@@ -105,10 +106,11 @@ class LeaderProxy:
         self, forwarded: ForwardedState, scope: Scope, receive: Receive, send: Send
     ) -> None:
         try:
-            if not self._leadership.is_leader:
-                raise NotLeader
-            if scope["method"] in READ_METHODS:
-                await self._leadership.read_barrier()
+            if _ASKED_OF_EVERY_MANAGER not in _find_server(scope["method"], scope["path"]):
+                if not self._leadership.is_leader:
+                    raise NotLeader
+                if scope["method"] in READ_METHODS:
+                    await self._leadership.read_barrier()
             await self._app(scope, receive, send)
         except NotDone as error:
             forwarded.not_done = error

@@ -51,6 +51,7 @@ class ManagerOptions:
     tls: TlsFiles | None = None
     health: str = ""
     registry_config: Path | None = None
+    audit_dir: Path | None = None
 
 
 class InitConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -128,6 +129,12 @@ def parse_options(arguments: Sequence[str]) -> ManagerOptions:
         type=_parse_auto_unlock,
         metavar="JSON",
         help="unlock through Vault or a command after a restart: `auto-unlock` of daemon.json",
+    )
+    parser.add_argument(
+        "--audit-dir",
+        type=Path,
+        metavar="DIR",
+        help="directory for the audit log (default: audit in the state directory)",
     )
     _add_standalone_flags(parser)
     _add_listener_flags(parser)

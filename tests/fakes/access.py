@@ -50,7 +50,18 @@ class FakeAuditLog:
         if request.operation.name in self.refused:
             raise PermissionDenied(f"{request.principal.name} may not {request.operation.name}")
 
-    def record(self, request: AccessRequest, result: AccessResult, error: Exception | None) -> None:
+    def is_on(self, principal: Principal, path: str) -> bool:
+        return True
+
+    def begin(self, request: AccessRequest) -> None:
+        pass
+
+    async def record_opening(self, request: AccessRequest) -> None:
+        pass
+
+    async def record(
+        self, request: AccessRequest, result: AccessResult, error: Exception | None
+    ) -> None:
         self.records.append((request, result))
         self._recorded.notify()
 

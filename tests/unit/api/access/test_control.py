@@ -61,8 +61,8 @@ async def test_broken_policy_allows_nothing() -> None:
 
 
 async def test_broken_recorder_does_not_change_the_result() -> None:
-    class BrokenRecorder:
-        def record(self, *_: object) -> None:
+    class BrokenRecorder(FakeAuditLog):
+        async def record(self, *_: object) -> None:
             raise OSError("disk full")
 
     with pytest.raises(NotFound):

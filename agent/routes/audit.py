@@ -1,0 +1,23 @@
+"""The route through which managers search this node's audit log."""
+
+from __future__ import annotations
+
+from fastapi import APIRouter, Request
+
+from api.audit.recorder import MANAGER, SEARCH_PARAMETERS, AuditRecorder
+from api.http.bodies import JsonResponse
+from api.http.openapi import describe
+from api.http.query import Query
+from api.types.audit import AuditPage
+
+router = APIRouter()
+
+_PARAMETERS = {**SEARCH_PARAMETERS, "manager": (bool, "Include the records of the node's manager.")}
+
+
+@router.get("/skep/audit", openapi_extra=describe(AuditPage, query=_PARAMETERS))
+async def get_local_audit(request: Request, arguments: Query) -> JsonResponse:
+    """Search the audit log of this node."""
+    recorder: AuditRecorder = request.app.state.audit
+    others = [MANAGER] if arguments.boolean("manager") else []
+    return JsonResponse(await recorder.search(arguments, *others))

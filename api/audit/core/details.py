@@ -1,0 +1,123 @@
+"""Pick the details of a request for its record.
+
+Only the parameters and fields that are named here can reach the log, so none of them may hold a
+secret. The request's headers are never read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+from urllib.parse import parse_qs
+
+from api.access.operation import Operation
+from api.access.request import Detail, Exchange
+from api.types.containers import ContainerCreateRequest
+from api.types.exec import ExecCreateRequest
+from api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
+from api.types.nodes import NodeSpec
+from api.types.services import ServiceSpec
+from api.types.stacks import NAMESPACE_LABEL, StackDeployRequest, StackRollbackRequest
+
+Details = dict[str, Detail]
+
+_PROJECT_LABEL: Final = "com.docker.compose.project"
+_DRY_RUNS: Final = frozenset({"StackPlan", "SecretPlan", "ConfigPlan"})
+_LAST_SEGMENT_KEYS: Final = {"RolloutControl": "command", "RevisionRollback": "revision"}
+_NAME_PARAMETERS: Final = {
+    "ContainerCreate": ("name",),
+    "ImageCreate": ("fromImage", "repo"),
+    "ImageCommit": ("repo",),
+    "ImageGetAll": ("names",),
+    "ImageBuild": ("t",),
+}
+_PARAMETERS: Final[Mapping[str, tuple[str, ...]]] = {
+    "ContainerArchive": ("path",),
+    "PutContainerArchive": ("path",),
+    "ContainerPortForward": ("port",),
+    "ContainerKill": ("signal",),
+    "ContainerRename": ("name",),
+    "ContainerDelete": ("force",),
+    "ImageCreate": ("tag",),
+    "ImagePush": ("tag",),
+    "ImageTag": ("repo", "tag"),
+    "ImageCommit": ("container", "tag"),
+    "NodeDelete": ("force",),
+    "ServiceUpdate": ("rollback",),
+    "SwarmLeave": ("force",),
+    "SwarmUpdate": ("rotateWorkerToken", "rotateManagerToken", "rotateManagerUnlockKey"),
+}
+
+
+def list_details(operation: Operation, exchange: Exchange) -> Details:
+    """Return the details in a request's path, parameters and decoded body."""
+    details: Details = {**_pick_parameters(exchange, _PARAMETERS.get(operation.name, ()))}
+    if key := _LAST_SEGMENT_KEYS.get(operation.name):
+        details[key] = exchange.path.rpartition("/")[2]
+    if operation.name in _DRY_RUNS:
+        details["dry-run"] = True
+    if details.get("rollback") == "previous":  # the server ignores the spec of a rollback
+        return details
+    return details | _describe_body(exchange.body)
+
+
+def find_requested_name(operation: Operation, exchange: Exchange) -> str:
+    """Return the name of the object that a request without a target asks for; "" if none."""
+    names = _pick_parameters(exchange, _NAME_PARAMETERS.get(operation.name, ())).values()
+    return next(iter(names), "") or str(getattr(exchange.body, "Name", "") or "")
+
+
+def find_labelled_stack(exchange: Exchange) -> str:
+    """Return the stack in the labels of the object that a request creates; "" if none."""
+    labels: Mapping[str, str] = getattr(exchange.body, "Labels", None) or {}
+    return labels.get(NAMESPACE_LABEL) or labels.get(_PROJECT_LABEL, "")
+
+
+def describe_exec(request: ExecCreateRequest) -> Details:
+    """Return the details of an exec, without its variables."""
+    return _drop_empty(
+        {"command": request.Cmd or [], "as": request.User, "privileged": request.Privileged}
+    )
+
+
+def _pick_parameters(exchange: Exchange, names: tuple[str, ...]) -> dict[str, str]:
+    if not names:
+        return {}
+    values = parse_qs(exchange.query.decode(errors="replace"))
+    return {name: ",".join(values[name]) for name in names if name in values}
+
+
+def _describe_body(body: object) -> Details:
+    match body:
+        case ServiceSpec():
+            return _describe_service(body)
+        case ContainerCreateRequest():
+            is_privileged = bool(body.HostConfig and body.HostConfig.Privileged)
+            return _drop_empty({"image": body.Image, "privileged": is_privileged})
+        case StackDeployRequest():
+            images = dict.fromkeys(filter(None, map(_get_image, body.Spec.Services)))
+            return _drop_empty({"images": list(images), "prune": body.Prune})
+        case StackRollbackRequest():
+            return _drop_empty({"revision": body.Revision})
+        case NodeSpec():
+            return _drop_empty({"role": body.Role, "availability": body.Availability})
+        case NetworkConnectRequest() | NetworkDisconnectRequest():
+            return {"container": body.Container}
+        case _:
+            return {}
+
+
+def _describe_service(spec: ServiceSpec) -> Details:
+    details = _drop_empty({"image": _get_image(spec)})
+    if spec.Mode.Replicated is not None and spec.Mode.Replicated.Replicas is not None:
+        details["replicas"] = spec.Mode.Replicated.Replicas
+    return details
+
+
+def _get_image(spec: ServiceSpec) -> str:
+    container = spec.TaskTemplate.ContainerSpec
+    return "" if container is None else container.Image
+
+
+def _drop_empty(details: Details) -> Details:
+    return {key: value for key, value in details.items() if value}

@@ -1,0 +1,119 @@
+"""Build the record of a request. Every text in it has a bound."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from itertools import islice
+from typing import Final
+
+from api.access.operation import Reach
+from api.access.ownership import choose_owner
+from api.access.principal import Principal, PrincipalKind
+from api.access.request import AccessRequest, AccessResult, Annotations, Detail, OwnedObject
+from api.audit.core.details import find_labelled_stack, find_requested_name, list_details
+from api.audit.core.outcome import Outcome
+from api.errors import PermissionDenied
+from api.ids import short_id
+from api.types.audit import AuditRecord
+from process.times import to_api_time
+
+MAX_NAME_LENGTH: Final = 256
+MAX_TEXT_LENGTH: Final = 1024
+_MAX_DETAILS: Final = 12
+_ELLIPSIS: Final = "..."
+_OWNED_KINDS: Final = frozenset({"service", "container", "network", "volume", "secret", "config"})
+
+
+def format_time(time_ns: int) -> str:
+    """Format a record's time."""
+    seconds, fraction = divmod(max(time_ns, 1), 1_000_000_000)
+    return f"{to_api_time(seconds * 1_000_000_000 + 1)[:19]}.{fraction:09}Z"
+
+
+def build_record(
+    request: AccessRequest, known: Annotations, outcome: Outcome, node: str, time_ns: int
+) -> AuditRecord:
+    """Return the record of a request with these annotations."""
+    operation, principal = request.operation, request.principal
+    owned = known.owned or OwnedObject("")
+    name = known.name or owned.name or request.target
+    name = name or find_requested_name(operation, known.exchange)
+    return AuditRecord(
+        ID=known.request_id,
+        Time=format_time(time_ns),
+        User=_bound(known.user or request.user),
+        Credential=principal.kind.value,
+        CredentialID=short_id(principal.credential_id),
+        From=_bound(_get_origin(principal)),
+        Node=node,
+        Operation=operation.name,
+        Verb=operation.action,
+        Kind=operation.resource,
+        Object=_bound(name),
+        ObjectID=_bound(owned.id if owned.id != name else ""),
+        Stack=_bound(known.stack or _find_stack(request, known, name)),
+        Details=_bound_details(list_details(operation, known.exchange) | known.details),
+        Result=outcome.result.value,
+        Status=outcome.status,
+        Error=_bound(outcome.message, MAX_TEXT_LENGTH),
+    )
+
+
+def build_loss_record(record_id: str, count: int, node: str, time_ns: int) -> AuditRecord:
+    """Return the record that stands for `count` records that could not be written."""
+    return AuditRecord(
+        ID=record_id,
+        Time=format_time(time_ns),
+        Node=node,
+        Operation="AuditRecordsLost",
+        Verb="create",
+        Kind="audit",
+        Details={"count": count},
+        Result=AccessResult.FAILED.value,
+        Error="records were lost, because they could not be written in time",
+    )
+
+
+def _get_origin(principal: Principal) -> str:
+    is_local = principal.kind is PrincipalKind.UNIX_USER
+    return principal.name.rpartition("@")[2] if is_local else principal.address
+
+
+def _find_stack(request: AccessRequest, known: Annotations, name: str) -> str:
+    """Return the object's owner or, after a failed create, the owner that it would have had."""
+    operation = request.operation
+    if known.owned is not None:
+        return known.owned.stack
+    if operation.resource == "stack":
+        return request.target
+    stack = "" if request.target else find_labelled_stack(known.exchange)
+    is_create = operation.action == "create" and operation.resource in _OWNED_KINDS
+    if is_create and request.rights is not None and operation.reach is not Reach.ADMIN:
+        with suppress(PermissionDenied):
+            return choose_owner(request.rights, operation.resource, name, stack)
+    return stack
+
+
+def _bound_details(details: Mapping[str, Detail]) -> dict[str, Detail]:
+    return {key: _bound_detail(value) for key, value in islice(details.items(), _MAX_DETAILS)}
+
+
+def _bound_detail(value: Detail) -> Detail:
+    if isinstance(value, str):
+        return _bound(value, MAX_TEXT_LENGTH)
+    if not isinstance(value, list):
+        return value
+    items, remaining = [], MAX_TEXT_LENGTH
+    for item in value:
+        if remaining <= 0:
+            return [*items, _ELLIPSIS]
+        items.append(_bound(item, remaining))
+        remaining -= len(item) + 1
+    return items
+
+
+def _bound(text: str, max_length: int = MAX_NAME_LENGTH) -> str:
+    """Shorten a text, and replace the surrogates that JSON cannot hold."""
+    bounded = text if len(text) <= max_length else text[:max_length] + _ELLIPSIS
+    return bounded if bounded.isascii() else bounded.encode(errors="replace").decode()
