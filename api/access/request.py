@@ -68,7 +68,7 @@ class Annotations(Struct):
     user:          the user who tries to log in.
     error:         a failure that the route reports inside a successful response.
     opening:       the result that was recorded when the response's stream began.
-    is_delegated:  the daemon has passed the request to its manager, which records it.
+    is_delegated:  another process has received the request, and records it.
     """
 
     request_id: str = ""

@@ -58,7 +58,7 @@ class AuditLog:
     async def record_opening(self, request: AccessRequest) -> None:
         """Record a request whose stream is about to carry data."""
         known, result = request.annotations, get_opening_result(request.operation)
-        if known is not None and result is not None:
+        if known is not None and result is not None and not known.is_delegated:
             known.opening = result
             await self._write(request, known, Outcome(result, known.exchange.status))
 

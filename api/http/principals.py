@@ -79,6 +79,12 @@ def get_annotations(scope: Scope) -> Annotations | None:
     return None if request is None else request.annotations
 
 
+def delegate_record(scope: Scope) -> None:
+    """Leave a request's audit record to the process to which the request is passed on."""
+    if (known := get_annotations(scope)) is not None:
+        known.is_delegated = True
+
+
 def annotate(
     scope: Scope,
     *,

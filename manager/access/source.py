@@ -75,7 +75,7 @@ class ManagerAccess:
 
     @staticmethod
     def create(audit_dir: Path, control: AccessControl | None = None) -> ManagerAccess:
-        """Return a check that enforces and audits the stored policy, unless `control` replaces it."""
+        """Return a check by the stored policy, with its audit log, unless `control` replaces it."""
         source = StoreAccessSource()
         enforcer = PolicyEnforcer(source, source.find_owner)
         audit_env = AuditEnv(

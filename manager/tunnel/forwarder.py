@@ -19,7 +19,7 @@ from api.access.table import find_operation
 from api.errors import Conflict, NoSuchContainer, SkepError, Unavailable
 from api.http.app import AccessMiddleware
 from api.http.bodies import EncodedJsonResponse, JsonResponse, while_connected
-from api.http.principals import get_access_request, get_rights
+from api.http.principals import delegate_record, get_access_request, get_rights
 from api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
 from api.types.nodes import NodeState
 from manager.cluster.tasks.render import to_api
@@ -37,7 +37,7 @@ class TunnelForwarder:
     """ASGI middleware that serves the tunnelled operations, and passes on all others.
 
     It reads this manager's state without a read barrier, so that a missing container is a prompt
-    404 even without a leader. It authorizes and records a request, and the node does so again.
+    404 even without a leader. It authorizes a request, and the node does so again, and records it.
     """
 
     def __init__(
@@ -84,6 +84,7 @@ class TunnelForwarder:
                 self._interrupted_execs.append(ref)
 
         with closing(await self._open(request, task, head)) as stream:
+            delegate_record(scope)
             relay = RequestRelay(request, stream, self._get_node_name(task))
             response = await relay.build_response(
                 await relay.read_response_head(body_follows=head.body_follows),

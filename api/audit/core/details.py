@@ -88,23 +88,23 @@ def _pick_parameters(exchange: Exchange, names: tuple[str, ...]) -> dict[str, st
 
 
 def _describe_body(body: object) -> Details:
+    details: Details = {}
     match body:
         case ServiceSpec():
             return _describe_service(body)
         case ContainerCreateRequest():
             is_privileged = bool(body.HostConfig and body.HostConfig.Privileged)
-            return _drop_empty({"image": body.Image, "privileged": is_privileged})
+            details = {"image": body.Image, "privileged": is_privileged}
         case StackDeployRequest():
             images = dict.fromkeys(filter(None, map(_get_image, body.Spec.Services)))
-            return _drop_empty({"images": list(images), "prune": body.Prune})
+            details = {"images": list(images), "prune": body.Prune}
         case StackRollbackRequest():
-            return _drop_empty({"revision": body.Revision})
+            details = {"revision": body.Revision}
         case NodeSpec():
-            return _drop_empty({"role": body.Role, "availability": body.Availability})
+            details = {"role": body.Role, "availability": body.Availability}
         case NetworkConnectRequest() | NetworkDisconnectRequest():
-            return {"container": body.Container}
-        case _:
-            return {}
+            details = {"container": body.Container}
+    return _drop_empty(details)
 
 
 def _describe_service(spec: ServiceSpec) -> Details:
