@@ -15,6 +15,7 @@ import structlog
 import uvloop
 
 from agent import swarm_wiring
+from agent.access.audit import NodeAudit
 from agent.startup.config import DaemonConfig, apply_reload
 from agent.startup.notify import notify, notify_reloading
 from agent.startup.origin import write_origin
@@ -24,9 +25,7 @@ from agent.startup.root_cgroup import leave_root_cgroup
 from agent.startup.system_stop import should_stop_containers
 from agent.swarm.resume import resume
 from api.access.control import AccessControl
-from api.access.identity import AccessSource
 from api.access.request import AccessRequest, OwnedObject
-from api.audit.recorder import DAEMON, DIRECTORY_NAME, AuditEnv, AuditRecorder
 from api.errors import SkepError
 from api.http.app import Api, build_default_headers
 from api.http.enforcer import PolicyEnforcer
@@ -115,8 +114,8 @@ async def _serve(
     engine.containers.scopes.set_source(swarm.access)
     enforcer = PolicyEnforcer(swarm.access, partial(_find_owner, engine))
     swarm.access.on_change.append(enforcer.end_revoked_streams)
-    audit = _create_audit_recorder(config.settings, swarm.access, engine)
-    app = Api(AccessControl(enforcer, audit))
+    audit = NodeAudit(config.settings, swarm.access, partial(_find_owner, engine))
+    app = Api(AccessControl(enforcer, audit.recorder))
     app.state.audit = audit
     app.state.enforcer = enforcer
     app.state.access_replica = swarm.access
@@ -137,6 +136,7 @@ async def _serve(
     gc.collect()
     gc.freeze()
     await server.start(swarm.access.get_authority)
+    audit.start_shipping(engine.containers.log_delivery, engine.containers.clock)
     await metrics_server.start()
     log.info("daemon.ready", hosts=[str(address) for address in config.addresses])
     notify("READY=1")
@@ -156,15 +156,6 @@ async def _serve(
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")
-
-
-def _create_audit_recorder(
-    settings: Settings, source: AccessSource, engine: Engine
-) -> AuditRecorder:
-    directory, find_owner = settings.data_root / DIRECTORY_NAME, partial(_find_owner, engine)
-    return AuditRecorder(
-        AuditEnv(directory=directory, process=DAEMON, source=source, find_owner=find_owner)
-    )
 
 
 def _find_owner(engine: Engine, request: AccessRequest) -> OwnedObject:

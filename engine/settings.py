@@ -130,6 +130,10 @@ class Settings:
     log_driver: str = "json-file"
     log_opts: Mapping[str, str] = field(default_factory=dict)
 
+    audit_log_driver: str = ""
+    audit_log_opts: Mapping[str, str] = field(default_factory=dict)
+    authorization_plugins: tuple[str, ...] = ()
+
     builder: BuilderSettings = BuilderSettings()
 
     insecure_registries: tuple[str, ...] = ()

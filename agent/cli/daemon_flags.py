@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from msgspec.inspect import BoolType, IntType, StructType, UnionType, type_info
@@ -22,6 +24,7 @@ _REPEATABLE_FLAGS = {
     "dns-opts": ("dns-opt", "OPTION"),
     "dns-search": ("dns-search", "DOMAIN"),
     "log-opts": ("log-opt", "KEY=VALUE"),
+    "audit-log-opts": ("audit-log-opt", "KEY=VALUE"),
     "default-address-pools": ("default-address-pool", "base=CIDR,size=N"),
     "default-network-opts": ("default-network-opt", "DRIVER=KEY=VALUE"),
     "default-ulimits": ("default-ulimit", "NAME=SOFT[:HARD]"),
@@ -140,10 +143,6 @@ def _get_metavar(flag: str) -> str:
     return next(metavar for name, metavar in _REPEATABLE_FLAGS.values() if name == flag)
 
 
-def _parse_log_options(values: list[str]) -> dict[str, str]:
-    return _parse_pairs("log-opt", values)
-
-
 def _parse_features(values: list[str]) -> dict[str, bool]:
     pairs = (text.partition("=") for text in values)
     return {name: _parse_boolean(value or "true") for name, _, value in pairs}
@@ -185,8 +184,9 @@ def _parse_ulimits(values: list[str]) -> dict[str, Any]:
     return limits
 
 
-_PARSERS = {
-    "log-opts": _parse_log_options,
+_PARSERS: dict[str, Callable[[list[str]], object]] = {
+    "log-opts": partial(_parse_pairs, "log-opt"),
+    "audit-log-opts": partial(_parse_pairs, "audit-log-opt"),
     "runtimes": _parse_runtimes,
     "features": _parse_features,
     "default-network-opts": _parse_network_options,

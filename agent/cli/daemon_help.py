@@ -70,6 +70,8 @@ HELP: Mapping[str, str] = {
     "no-proxy": "registries to reach without a proxy, separated by commas",
     "log-driver": "log driver of containers: json-file, local, none, journald, syslog, ...",
     "log-opts": "option of the log driver",
+    "audit-log-driver": "also send the audit log to fluentd, gelf, journald or syslog",
+    "audit-log-opts": "option of the audit log's driver",
     "insecure-registries": "registry that may lack a valid certificate, or TLS",
     "registry-mirrors": "mirror of Docker Hub",
     "max-concurrent-downloads": "maximum number of concurrent layer downloads",

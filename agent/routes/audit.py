@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from fastapi import APIRouter, Request
 
-from api.audit.recorder import MANAGER, SEARCH_PARAMETERS, AuditRecorder
+from agent.access.audit import NodeAudit
+from api.audit.recorder import SEARCH_PARAMETERS
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
 from api.http.query import Query
@@ -18,6 +19,5 @@ _PARAMETERS = {**SEARCH_PARAMETERS, "manager": (bool, "Include the records of th
 @router.get("/skep/audit", openapi_extra=describe(AuditPage, query=_PARAMETERS))
 async def get_local_audit(request: Request, arguments: Query) -> JsonResponse:
     """Search the audit log of this node."""
-    recorder: AuditRecorder = request.app.state.audit
-    others = [MANAGER] if arguments.boolean("manager") else []
-    return JsonResponse(await recorder.search(arguments, *others))
+    audit: NodeAudit = request.app.state.audit
+    return JsonResponse(await audit.search(arguments, with_manager=arguments.boolean("manager")))

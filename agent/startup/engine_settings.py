@@ -18,6 +18,7 @@ from api.errors import InvalidArgument, SkepError
 from api.host_labels import Privilege
 from api.types.containers import LogConfig
 from api.types.trust import TrustPolicy
+from engine.core.logs.log_drivers import REMOTE_DRIVERS
 from engine.core.logs.log_options import check_log_config
 from engine.settings import AddressPool, RuntimeBinary, Settings
 from registry.core.settings import parse_insecure_registries, parse_mirrors
@@ -227,6 +228,16 @@ def _check_logs(settings: Settings) -> None:
         raise InvalidConfiguration(f"log-driver, log-opts: {error.message}") from error
 
 
+def _check_audit_log(settings: Settings) -> None:
+    driver = check_choice("audit-log-driver", settings.audit_log_driver, ("", *REMOTE_DRIVERS))
+    if settings.audit_log_opts and not driver:
+        raise InvalidConfiguration("audit-log-opts: set audit-log-driver as well")
+    try:
+        check_log_config(LogConfig(driver or "none", dict(settings.audit_log_opts)))
+    except InvalidArgument as error:
+        raise InvalidConfiguration(f"audit-log-opts: {error.message}") from error
+
+
 _CHECKS = (
     _check_names,
     _check_runtime,
@@ -236,6 +247,7 @@ _CHECKS = (
     _check_privileges,
     _check_userns_remap,
     _check_logs,
+    _check_audit_log,
 )
 
 

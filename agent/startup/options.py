@@ -37,8 +37,8 @@ class ProxyOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rena
 class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     """The options from the configuration file and the flags; UNSET if given in neither.
 
-    The names are dockerd's, except for allow-plain-tcp, allow-service-privileges, auto-unlock,
-    firewall-table, log-format, monitor-cgroup, monitor-path and trust-policy.
+    The names are dockerd's, except for allow-plain-tcp, allow-service-privileges, audit-log-*,
+    auto-unlock, firewall-table, log-format, monitor-cgroup, monitor-path and trust-policy.
     """
 
     hosts: list[str] | UnsetType = UNSET
@@ -105,6 +105,8 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     proxies: ProxyOptions | UnsetType = UNSET
     log_driver: str | UnsetType = UNSET
     log_opts: dict[str, str] | UnsetType = UNSET
+    audit_log_driver: str | UnsetType = UNSET
+    audit_log_opts: dict[str, str] | UnsetType = UNSET
     insecure_registries: list[str] | UnsetType = UNSET
     registry_mirrors: list[str] | UnsetType = UNSET
     max_concurrent_downloads: int | UnsetType = UNSET

@@ -109,8 +109,10 @@ class AccessRequest(Struct):
     def annotate(
         self, *, name: str = "", stack: str = "", user: str = "", error: str = "", **details: Detail
     ) -> None:
-        """Add facts to the audit record, if there is one. Empty values are left out."""
+        """Add facts to the audit record, if there is one. Empty values and False are omitted."""
         if (known := self.annotations) is not None:
             known.name, known.stack = name or known.name, stack or known.stack
             known.user, known.error = user or known.user, error or known.error
-            known.details |= {key: value for key, value in details.items() if value not in ("", [])}
+            known.details |= {
+                key: value for key, value in details.items() if value or type(value) is int
+            }

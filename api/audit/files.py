@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Final
 
+from msgspec import Struct
+
 MAX_FILE_BYTES: Final = 10 << 20
 _MAX_FILES: Final = {"requests": 10, "refusals": 2}
 _BLOCK_BYTES: Final = 256 << 10
@@ -40,6 +42,13 @@ class Series:
         except FileNotFoundError:
             return []
         return sorted(int(match[1]) for match in map(pattern.fullmatch, names) if match)
+
+
+class Position(Struct, frozen=True):
+    """A place in a series: the number of a file, and an offset in it."""
+
+    number: int = 0
+    offset: int = 0
 
 
 def list_series(directory: Path, process: str) -> list[Series]:
@@ -103,3 +112,18 @@ def iter_lines_backwards(file: BinaryIO) -> Iterator[bytes]:
         yield from reversed(lines)
     if not is_last:
         yield rest
+
+
+def read_lines_after(series: Series, position: Position) -> tuple[list[bytes], Position]:
+    """Return the next block of complete lines, and the position after it. Errors: OSError."""
+    numbers = series.list_numbers()
+    if numbers and position.number > numbers[-1]:  # an operator has removed the files
+        position = Position()
+    for number in (number for number in numbers if number >= position.number):
+        with suppress(FileNotFoundError), series.get_path(number).open("rb") as file:
+            offset = position.offset if number == position.number else 0
+            offset = 0 if offset > os.fstat(file.fileno()).st_size else offset
+            block = os.pread(file.fileno(), _BLOCK_BYTES, offset)
+            if end := block.rfind(b"\n") + 1:
+                return block[: end - 1].split(b"\n"), Position(number, offset + end)
+    return [], position

@@ -71,7 +71,7 @@ def _run(args: argparse.Namespace) -> int:
     if page.HasMore and args.tail is None:
         print_warning(f"these are the newest {_DEFAULT_COUNT} records; -n all shows the rest")
     for warning in page.Warnings:
-        print_warning(f"records may be missing: {warning}")
+        print_warning(warning)
     return ExitCode.OK
 
 

@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Annotated
 
 from fastapi import APIRouter, Request
 from starlette.responses import Response
+from starlette.types import Scope
 
+from api.errors import NoSuchExec
 from api.http.bodies import EmptyResponse, JsonResponse, body
-from api.http.hijack import UpgradeResponse
+from api.http.hijack import Duplex, UpgradeResponse
+from api.http.principals import annotate, get_annotations
 from api.http.query import Form
 from api.http.stream_type import stream_media_type
 from api.newer_fields import without_newer_fields
 from api.types.exec import ExecCreateRequest, ExecCreateResponse, ExecStartRequest
 from api.versions import get_api_version
+from engine.containers.env import ContainersEnv
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_inspect import exec_inspect
+from engine.containers.exec_instance import get_instance
 from engine.containers.exec_resize import exec_resize
 from engine.containers.exec_start import exec_start
 from engine.routes.containers_io import parse_terminal_size
@@ -45,11 +51,33 @@ async def start_exec(http: Request, exec_id: str, request: StartBody, env: Conta
     request, _ = without_newer_fields(request, get_api_version(http), _FIELDS_ADDED_IN)
     if guard := get_guard(http):
         guard.check_exec_start(exec_id)
+    known = get_annotations(http.scope)
+    if known is not None:
+        from api.audit.core.details import describe_exec  # noqa: PLC0415 - off in most clusters
+
+        known.details |= describe_exec(get_instance(env, exec_id).request)
+        annotate(http.scope, detach=request.Detach)
     session = await exec_start(env, exec_id, request)
     if session is None:
         return EmptyResponse(200)
     media_type = stream_media_type(tty=session.tty, version=get_api_version(http))
-    return UpgradeResponse(session.serve, media_type)
+
+    async def serve(client: Duplex) -> None:
+        try:
+            await session.serve(client)
+        finally:
+            _annotate_exit(http.scope, env, exec_id)
+
+    return UpgradeResponse(session.serve if known is None else serve, media_type)
+
+
+def _annotate_exit(scope: Scope, env: ContainersEnv, exec_id: str) -> None:
+    """Add the exit code to the audit record, unless the command outlives its client."""
+    with suppress(NoSuchExec):
+        state = get_instance(env, exec_id).state
+        if state.exit_code is not None:
+            error = "" if state.pid else "the command could not be started"
+            annotate(scope, error=error, exit_code=state.exit_code)
 
 
 @router.post("/exec/{exec_id}/resize")

@@ -112,7 +112,7 @@ async def _read_page(
         reason = "its response is malformed"
     else:
         return _attribute_page(page, node.display_name, query), True
-    warning = f"the {process} of {node.display_name} did not respond: {reason}"
+    warning = f"{node.display_name}: the records of its {process} could not be searched: {reason}"
     return AuditPage(Warnings=[warning]), False
 
 

@@ -55,7 +55,7 @@ def list_details(operation: Operation, exchange: Exchange) -> Details:
     if key := _LAST_SEGMENT_KEYS.get(operation.name):
         details[key] = exchange.path.rpartition("/")[2]
     if operation.name in _DRY_RUNS:
-        details["dry-run"] = True
+        details["dry_run"] = True
     if details.get("rollback") == "previous":  # the server ignores the spec of a rollback
         return details
     return details | _describe_body(exchange.body)
