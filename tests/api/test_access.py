@@ -79,7 +79,7 @@ async def test_routes_are_checked_as_the_sockets_peer(daemon: AuditedDaemon) -> 
     replies = [await daemon.client.request(*request, b"", CLIENT_HEADERS) for request in requests]
 
     assert [reply.status for reply in replies] == [200, 404, 403]
-    assert replies[2].json() == {"message": f"{ME.name} may not PluginDelete"}
+    assert replies[2].json() == {"message": f"permission denied: {ME.name} may not PluginDelete"}
     assert await daemon.audit.take(3) == [
         ("PluginList", ME, "", "succeeded"),
         ("PluginInspect", ME, "a/b", "failed"),

@@ -48,7 +48,8 @@ def build_record(
         From=_bound(_get_origin(principal)),
         Node=node,
         Operation=operation.name,
-        Verb=operation.action,
+        # The table asks only for `control`, so that an operator may scale.
+        Verb="update" if operation.name == "ServiceUpdate" else operation.action,
         Kind=operation.resource,
         Object=_bound(name),
         ObjectID=_bound(owned.id if owned.id != name else ""),
