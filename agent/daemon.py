@@ -112,13 +112,8 @@ async def _serve(
     engine = await start(live_settings, swarm.view)
     await swarm.access.load(engine.records)
     engine.containers.scopes.set_source(swarm.access)
-    enforcer = PolicyEnforcer(swarm.access, partial(_find_owner, engine))
-    swarm.access.on_change.append(enforcer.end_revoked_streams)
     audit = NodeAudit(config.settings, swarm.access, partial(_find_owner, engine))
-    app = Api(AccessControl(enforcer, audit.recorder))
-    app.state.audit = audit
-    app.state.enforcer = enforcer
-    app.state.access_replica = swarm.access
+    app = _create_app(swarm, engine, audit)
     swarm_wiring.install_networks(swarm, app, engine)
     engine.install(app)
     swarm_env = swarm_wiring.install(swarm, app, engine)
@@ -156,6 +151,17 @@ async def _serve(
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")
+
+
+def _create_app(swarm: swarm_wiring.SwarmWiring, engine: Engine, audit: NodeAudit) -> Api:
+    """Return an application without routes, which enforces and audits the swarm's policy."""
+    enforcer = PolicyEnforcer(swarm.access, partial(_find_owner, engine))
+    swarm.access.on_change.append(enforcer.end_revoked_streams)
+    app = Api(AccessControl(enforcer, audit.recorder))
+    app.state.audit = audit
+    app.state.enforcer = enforcer
+    app.state.access_replica = swarm.access
+    return app
 
 
 def _find_owner(engine: Engine, request: AccessRequest) -> OwnedObject:
