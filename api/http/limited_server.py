@@ -52,8 +52,7 @@ class LimitedServer(ApiServer):
         self._connections = [c for c in self._connections if not c.disconnected.is_set()]
         if len(self._connections) >= MAX_CONNECTIONS:
             return _Refusal()
-        connection = HijackProtocol(self._config, self._state, {})
-        connection.principal = self._principal
+        connection = HijackProtocol(self._config, self._state, {}, fixed_principal=self._principal)
         self._connections.append(connection)
         return connection
 

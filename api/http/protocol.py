@@ -69,7 +69,8 @@ class RequestPhase(Enum):
 class HijackProtocol(HttpToolsProtocol):
     """One client connection.
 
-    It implements `hijack.Connection`, as `skep.connection` in a scope's extensions.
+    It implements `hijack.Connection`, as `skep.connection` in a scope's extensions. With a
+    `fixed_principal`, it never identifies its peer.
     """
 
     def __init__(
@@ -78,8 +79,11 @@ class HijackProtocol(HttpToolsProtocol):
         server_state: ServerState,
         app_state: dict[str, Any],
         _loop: asyncio.AbstractEventLoop | None = None,
+        *,
+        fixed_principal: Principal | None = None,
     ) -> None:
         super().__init__(config, server_state, app_state, _loop)
+        self._fixed_principal = fixed_principal
         self.disconnected = asyncio.Event()
         self.wants_upgrade = False
         self.phase = RequestPhase.HEAD
@@ -101,7 +105,7 @@ class HijackProtocol(HttpToolsProtocol):
         super().connection_made(transport)
         if self.app_state.get(BEHIND_DAEMON_KEY):
             enlarge_send_buffer(transport)
-        if is_unix_peer(transport):
+        if self._fixed_principal is None and is_unix_peer(transport):
             self._group_lookup = start_group_lookup(transport)
         self._head_timer = self.loop.call_later(HEAD_TIMEOUT_S, transport.abort)
 
@@ -172,7 +176,7 @@ class HijackProtocol(HttpToolsProtocol):
     @cached_property
     def principal(self) -> Principal:
         """The connection's peer."""
-        return identify_peer(self.transport)
+        return self._fixed_principal or identify_peer(self.transport)
 
     @cached_property
     def peer_process(self) -> str:

@@ -174,6 +174,7 @@ def test_socket_serves_a_remapped_user_across_a_crash_of_the_daemon(swarm: Clust
         return result.stdout + result.stderr
 
     assert container_id in run_docker("ps", "--no-trunc")
+    assert "service:agent lacks the right" in run_docker("pause", container_id)
     assert "not a swarm manager" in run_docker("service", "ls")
 
     worker.crash()
