@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
+.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -57,6 +57,10 @@ test-long: test-environment ## run the property tests with fresh seeds and FACTO
 
 test-soak: test-environment ## run the tests that take minutes each: Debian 13, a large build, the gateway in an upgrade
 	@$(WITH_DOCKER) SKEP_SOAK=1 $(BIN)/pytest $(SPREAD) -m soak $(TESTS)
+
+test-keycloak: environment ## log in to a real Keycloak, which it installs with Maven
+	@packaging/client_programs.sh keycloak
+	@SKEP_KEYCLOAK=1 $(BIN)/pytest tests/integration/oidc -k Keycloak
 
 flaky: test-environment ## repeat tests under CPU load and list those that failed; RUNS=10 LOAD=2 TESTS=...
 	@$(WITH_DOCKER) $(BIN)/python -m tests.flaky --runs $(or $(RUNS),10) --load $(or $(LOAD),2) \

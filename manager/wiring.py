@@ -28,6 +28,7 @@ from manager.adapters.http_metrics_provider import HttpMetricsProvider
 from manager.adapters.instrumented import InstrumentedProposer, InstrumentedStorage
 from manager.adapters.issuer import LocalIssuer
 from manager.adapters.keys import Keys
+from manager.adapters.lazy_id_token_verifier import LazyIdTokenVerifier
 from manager.adapters.lazy_image_verifier import LazyImageVerifier
 from manager.adapters.leader_ca import GrpcLeaderCA
 from manager.adapters.leader_logs import LeaderLogs
@@ -61,6 +62,7 @@ from manager.routes import (
     nodes,
     openapi,
     overview,
+    providers,
     rollouts,
     secret_versions,
     secrets_and_configs,
@@ -120,6 +122,7 @@ ROUTES = (
     logs,
     networks,
     nodes,
+    providers,
     openapi,
     overview,
     traefik,
@@ -262,6 +265,7 @@ def _wire(
             open_channel,
         ),
         on_unlock_key_shown=autolock.on_key_shown,
+        id_tokens=LazyIdTokenVerifier(clock),
         open_image_verifier=image_verifier.open,
         rollout_monitor=leader.create_getter(lambda term: term.monitor),
         stats=leader.create_getter(lambda term: term.stats),

@@ -81,6 +81,8 @@ SKEP_OPERATIONS: Final = (
     Operation("CanI", "GET /access/can-i", "inspect", "access", DAEMON | MANAGER_LOCAL, reach=SELF),
 
     Operation("Login", "POST /cluster/access/login", "create", "access", LEADER, reach=PUBLIC),
+    Operation("LoginProviderList", "GET /cluster/access/login/providers", "list", "access", MANAGER, reach=PUBLIC),
+    Operation("IdTokenLogin", "POST /cluster/access/login/oidc", "create", "access", LEADER, reach=PUBLIC),
     Operation("Logout", "POST /cluster/access/logout", "delete", "access", LEADER, reach=SELF),
     Operation("UserList", "GET /cluster/access/users", "list", "access", MANAGER),
     Operation("UserCreate", "POST /cluster/access/users", "create", "access", LEADER),

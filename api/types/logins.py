@@ -27,6 +27,21 @@ class TokenLoginRequest(CertificateRequest, frozen=True, kw_only=True):
         return "TokenLoginRequest()"  # omits the token
 
 
+class IdTokenLoginRequest(CertificateRequest, frozen=True, kw_only=True):
+    """A request for a certificate, with a provider's ID token as the proof of identity.
+
+    IDToken:   if it has a nonce, that must be the SHA-256 of `CSR`, in hex.
+    HasNonce:  the flow guarantees a nonce, so a token without one is refused.
+    """
+
+    Provider: str
+    IDToken: str
+    HasNonce: bool = False
+
+    def __repr__(self) -> str:
+        return f"IdTokenLoginRequest(Provider={self.Provider!r})"  # omits the token
+
+
 class LoginResponse(Struct, frozen=True, kw_only=True):
     """A user's new certificate, in PEM."""
 

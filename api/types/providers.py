@@ -57,22 +57,6 @@ class LoginProvider(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Audience: str = ""
 
 
-class IdTokenLogin(Struct, frozen=True, kw_only=True):
-    """A request for a certificate, with a provider's ID token as the proof of identity.
-
-    CSR:       a certificate signing request in PEM. A token's nonce must be its SHA-256.
-    HasNonce:  the flow guarantees a nonce, so a token without one is refused.
-    """
-
-    Provider: str
-    IDToken: str
-    CSR: str
-    HasNonce: bool = False
-
-    def __repr__(self) -> str:
-        return f"IdTokenLogin(Provider={self.Provider!r})"  # omits the token
-
-
 class ProviderMetadata(Struct, frozen=True, kw_only=True):
     """The fields of a provider's `/.well-known/openid-configuration` that Skep uses."""
 

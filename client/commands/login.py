@@ -18,6 +18,7 @@ from api.types.logins import (
     LoginResponse,
     TokenLoginRequest,
 )
+from api.types.providers import LoginProvider
 from client.command import Command, UsageError
 from client.connection.api_client import ApiClient, ErrorResponse
 from client.connection.resolve import choose_context, read_context_endpoint
@@ -41,15 +42,31 @@ def _add_login_arguments(parser: argparse.ArgumentParser) -> None:
         nargs="?",
         help="a manager's TLS port, as HOST[:PORT] (default: that of the last login)",
     )
-    parser.add_argument(
+    proof = parser.add_mutually_exclusive_group()
+    proof.add_argument(
         "--token-stdin", action="store_true", help="read the token from the standard input"
+    )
+    proof.add_argument(
+        "--flow",
+        choices=("browser", "device"),
+        default="",
+        help="log in at the provider in a browser on this machine, or by a code on any",
+    )
+    proof.add_argument(
+        "--id-token-file",
+        default="",
+        metavar="FILE",
+        help="use a provider's ID token; - is the standard input (default: $SKEP_ID_TOKEN)",
+    )
+    parser.add_argument(
+        "--provider", default="", metavar="NAME", help="choose among several providers"
     )
     parser.add_argument(
         "--ttl",
         type=parse_lifetime_s,
         default=0,
         metavar="DURATION",
-        help="lifetime of the certificate, at most 24h (default: 12h)",
+        help="lifetime of the certificate, at most 24h (default: 12h, or the provider's setting)",
     )
     parser.add_argument("--use", action="store_true", help="make the context the current one")
     parser.add_argument(
@@ -80,13 +97,43 @@ def _request_certificate(
     api: ApiClient, args: argparse.Namespace, request: CertificateRequest, previous: LoginRecord
 ) -> tuple[LoginResponse, str]:
     """Prove the user's identity; return the certificate, and the provider if one was used."""
-    del previous
-    body = TokenLoginRequest(CSR=request.CSR, TTL=request.TTL, Token=_read_token(args))
-    return api.post("/cluster/access/login", LoginResponse, body=body), ""
+    providers = _find_providers(api, args, previous)
+    if providers is None:
+        body = TokenLoginRequest(CSR=request.CSR, TTL=request.TTL, Token=_read_token(args))
+        return api.post("/cluster/access/login", LoginResponse, body=body), ""
+    from client.oidc.id_token import IdTokenOptions, prepare_login  # noqa: PLC0415 - slow to import
+
+    options = IdTokenOptions(
+        provider=args.provider,
+        flow=args.flow,
+        token_file=args.id_token_file,
+        last_provider=previous.Provider,
+    )
+    login = prepare_login(providers, options, request)
+    return api.post("/cluster/access/login/oidc", LoginResponse, body=login), login.Provider
+
+
+def _find_providers(
+    api: ApiClient, args: argparse.Namespace, previous: LoginRecord
+) -> list[LoginProvider] | None:
+    """Return the cluster's providers, or None if this login uses a token of the cluster."""
+    is_requested = bool(args.provider or args.flow or args.id_token_file)
+    if args.provider and args.token_stdin:
+        raise UsageError("--token-stdin reads a token of the cluster, which needs no --provider")
+    had_token = bool(previous.Host) and not previous.Provider
+    if not is_requested and (args.token_stdin or had_token or read_token_variable()):
+        return None
+    from client.oidc.id_token import is_ci_job  # noqa: PLC0415 - slow to import
+
+    providers = api.get("/cluster/access/login/providers", list[LoginProvider])
+    is_usable = any(provider.ClientID or is_ci_job() for provider in providers)
+    return providers if is_requested or is_usable else None
 
 
 def _read_token(args: argparse.Namespace) -> str:
-    if args.token_stdin:
+    if args.token_stdin and sys.stdin.isatty():
+        token, source = _prompt_for_token(), "the input"
+    elif args.token_stdin:
         token, source = sys.stdin.readline(_MAX_TOKEN_CHARS).strip(), "the standard input"
     elif token := read_token_variable():
         source = TOKEN_VARIABLE
@@ -213,13 +260,16 @@ LOGIN = Command(
     description="Log in to a cluster, and write a Docker context with a short-lived certificate. "
     "docker, compose, buildx and skep then work with that context. The private key never leaves "
     "this machine.\n\n"
-    f"The token comes from --token-stdin, the variable {TOKEN_VARIABLE}, or a prompt. The context "
+    "If the cluster has a provider, you log in there, and a CI job uses its ID token. A token of "
+    f"the cluster comes from --token-stdin, the variable {TOKEN_VARIABLE}, or a prompt.\n\n"
+    "The context "
     "has the manager's host name, unless --context gives another. --tlscacert FILE names the CA "
     "that verifies the manager, instead of the system's CAs. Without an address, the command "
     "renews the login of the current context.",
     examples=(
         "skep login node1 --tlscacert ca.pem --context prod --use",
         "skep login node1:2376 --token-stdin < token.txt",
+        "skep login node1 --provider corp --flow device",
         "skep login",
     ),
     add_arguments=_add_login_arguments,

@@ -13,7 +13,8 @@ from msgspec import Struct
 
 from api.errors import InvalidArgument
 from api.oidc import MAX_TOKEN_BYTES, ProviderUnavailable, derive_nonce
-from api.types.providers import IdTokenLogin, LoginProvider
+from api.types.logins import CertificateRequest, IdTokenLoginRequest
+from api.types.providers import LoginProvider
 from client.oidc.browser import has_browser, run_browser_flow
 from client.oidc.device import run_device_flow
 from client.oidc.http import ProviderClient
@@ -25,53 +26,70 @@ _JOB_VARIABLES: Final = (_GITHUB_URL_VARIABLE, "GITHUB_ACTIONS", "GITLAB_CI")
 
 
 class IdTokenOptions(Struct, frozen=True, kw_only=True):
-    """The user's choices; "" leaves one to the environment. `flow` is `browser` or `device`."""
+    """The user's choices, which are "" if the environment decides.
+
+    flow:           `browser` or `device`.
+    last_provider:  that of the login to be renewed, which is preferred among several.
+    """
 
     provider: str = ""
     flow: str = ""
     token_file: str = ""
+    last_provider: str = ""
 
 
 class _GitHubToken(Struct):
     value: str
 
 
-def prepare_login(
-    providers: Sequence[LoginProvider], options: IdTokenOptions, csr: str
-) -> IdTokenLogin:
-    """Get an ID token, which may take the user minutes; return the request that redeems it."""
-    token = "" if options.flow else _read_token(options.token_file)
-    is_job = not options.flow and bool(token or any(map(os.environ.get, _JOB_VARIABLES)))
-    provider = _choose_provider(providers, options.provider, is_job=is_job)
-    if token or not provider.ClientID:
-        token = token or _request_job_token(provider)
-        return IdTokenLogin(Provider=provider.Name, IDToken=token, CSR=csr)
-    if is_job and not options.provider:  # a job must fail at once, not wait for a person
-        raise InvalidArgument("the access policy has no provider for CI jobs")
+def is_ci_job() -> bool:
+    """Return whether the environment is that of a CI job, or holds an ID token."""
+    return any(map(os.environ.get, (_TOKEN_VARIABLE, *_JOB_VARIABLES)))
 
+
+def prepare_login(
+    providers: Sequence[LoginProvider], options: IdTokenOptions, request: CertificateRequest
+) -> IdTokenLoginRequest:
+    """Get an ID token, which may take the user minutes; return the request that redeems it."""
+    is_job = not options.flow and (bool(options.token_file) or is_ci_job())
+    provider = _choose_provider(providers, options, is_job=is_job)
+    token, has_nonce = _read_token(options.token_file) if is_job else "", False
+    if not token:
+        if not provider.ClientID:
+            token = _request_job_token(provider)
+        elif is_job and not options.provider:  # a job must fail at once, not wait for a person
+            raise InvalidArgument("the access policy has no provider for CI jobs")
+        else:
+            token, has_nonce = _run_flow(provider, options.flow, derive_nonce(request.CSR))
+    return IdTokenLoginRequest(
+        CSR=request.CSR, TTL=request.TTL, Provider=provider.Name, IDToken=token, HasNonce=has_nonce
+    )
+
+
+def _run_flow(provider: LoginProvider, flow: str, nonce: str) -> tuple[str, bool]:
+    """Return a person's token, and whether the flow guarantees that it has the nonce."""
     client = ProviderClient(provider)
     metadata = client.discover()
     has_device_flow = bool(metadata.device_authorization_endpoint)
-    if options.flow == "device" and not has_device_flow:
+    if flow == "browser" or (not flow and (has_browser() or not has_device_flow)):
+        return run_browser_flow(client, metadata, nonce), True
+    if not has_device_flow:
         raise ProviderUnavailable(provider.Name, "it has no device flow: use --flow browser")
-    default_flow = "device" if has_device_flow and not has_browser() else "browser"
-    uses_browser = (options.flow or default_flow) == "browser"
-    run_flow = run_browser_flow if uses_browser else run_device_flow
-    token = run_flow(client, metadata, derive_nonce(csr))
-    return IdTokenLogin(Provider=provider.Name, IDToken=token, CSR=csr, HasNonce=uses_browser)
+    return run_device_flow(client, metadata, nonce), False
 
 
 def _choose_provider(
-    providers: Sequence[LoginProvider], name: str, *, is_job: bool
+    providers: Sequence[LoginProvider], options: IdTokenOptions, *, is_job: bool
 ) -> LoginProvider:
     if not providers:
         raise InvalidArgument(
             "the access policy has no provider: ask an administrator for a one-time token"
         )
-    if name:
+    if name := options.provider:
         candidates = [provider for provider in providers if provider.Name == name]
     else:
         candidates = [p for p in providers if bool(p.Audience) == is_job] or list(providers)
+        candidates = [p for p in candidates if p.Name == options.last_provider] or candidates
     if len(candidates) == 1:
         return candidates[0]
     names = ", ".join(provider.Name for provider in candidates or providers)

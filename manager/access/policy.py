@@ -20,6 +20,7 @@ from manager.access.core.delegation import may_manage, with_grant, without_grant
 from manager.access.core.findings import describe_unprotected_nodes
 from manager.access.core.state import get_access_policy
 from manager.access.core.validate import check_size, validate_policy
+from manager.access.oidc.core.orphans import list_orphaned_users, remove_orphaned_users
 from manager.access.propagation import wait_for_nodes
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
@@ -118,6 +119,8 @@ async def _change_policy(
             tx.access_settings.create(AccessSettings(id=ACCESS_SETTINGS_ID, policy=policy))
         elif settings.policy != policy:
             tx.access_settings.update(replace(settings, policy=policy))
+            if settings.policy is None or settings.policy.Providers != policy.Providers:
+                remove_orphaned_users(tx, policy)
         return (None if settings is None else settings.policy), policy
 
     changes = await asyncio.to_thread(list_changes, *await env.store.update(change))
@@ -144,6 +147,8 @@ def _list_warnings(view: View, policy: AccessPolicy) -> list[str]:
         *filter(None, [describe_unprotected_nodes(view)]),
         *_list_subject_warnings(view, policy.Grants),
     ]
+    if orphans := join_names([user.Name for user in list_orphaned_users(view, policy)]):
+        warnings.insert(0, f"the policy removes users whose provider or rule it lacks: {orphans}")
     if (others := len(warnings) - _MAX_WARNINGS) > 0:
         warnings[_MAX_WARNINGS:] = [f"there are {others} more warnings"]
     return warnings

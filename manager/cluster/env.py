@@ -10,6 +10,7 @@ from api.access.redactor import Redactor
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.ports.confirmations import NodeConfirmations
+from manager.ports.id_token_verifier import IdTokenVerifier
 from manager.ports.image_verifier import ImageVerifier
 from manager.ports.issuer import ExternalIssuer, Issuer
 from manager.ports.logs import ClusterLogs
@@ -38,6 +39,7 @@ class ClusterEnv:
     external_issuer: ExternalIssuer
     logs: ClusterLogs
     on_unlock_key_shown: Callable[[], None]
+    id_tokens: IdTokenVerifier
     open_image_verifier: Callable[[], Awaitable[ImageVerifier]]
     rollout_monitor: Callable[[], RolloutMonitor | None] = lambda: None
     access_feed: Callable[[], NodeConfirmations | None] = lambda: None

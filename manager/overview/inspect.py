@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from api.types.overview import Overview
+from manager.access.core.state import get_access_policy
 from manager.autoscale.status import list_autoscalers
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
@@ -18,12 +19,15 @@ async def inspect_cluster(env: ClusterEnv, manager: ManagerEnv, *, is_stale: boo
     """Return the cluster's problems and changes. `is_stale`: no leader has confirmed the state."""
     status = await get_cluster_status(manager)
     monitor = env.rollout_monitor()
+    policy = get_access_policy(env.store.view())
+    providers = [] if policy is None else policy.Providers
     observed = Observations(
         has_leader=status.HasQuorum and not is_stale,
         voters=[Voter(m.Hostname or m.NodeID, m.IsReachable) for m in status.Members if m.IsVoter],
         autoscalers=list_autoscalers(env),
         gateway_reports=None if monitor is None else dict(monitor.reports.latest),
         registry_mirrors=await list_mirrors(env),
+        provider_failures={p.Name: env.id_tokens.get_failure(p) for p in providers},
     )
     view, now_ns = env.store.view(), manager.clock.now_ns()
     return await asyncio.to_thread(build_overview, view, observed, now_ns)

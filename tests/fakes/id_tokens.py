@@ -4,9 +4,14 @@ from __future__ import annotations
 
 import secrets
 import time
+from collections.abc import Callable
+from functools import cached_property
 
 from joserfc import jwt
-from joserfc.jwk import ECKey, Key, RSAKey
+from joserfc.jwk import ECKey, Key, KeySet, RSAKey
+
+from api.types.providers import Provider
+from manager.access.oidc.core.tokens import IdToken, verify_id_token
 
 TENANT = "11111111-2222-3333-4444-555555555555"
 ENTRA_GROUP = "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee"
@@ -90,3 +95,24 @@ def sign_id_token(key: Key, claims: dict, now_s: int | None = None, **header: st
     claims = {"iat": now_s, "exp": now_s + 300, "jti": secrets.token_hex(8), **claims}
     header = {"alg": "RS256" if key.key_type == "RSA" else "ES256", "kid": key.kid, **header}
     return jwt.encode(header, {k: v for k, v in claims.items() if v is not None}, key)
+
+
+class FakeIdTokenVerifier:
+    """Implements `IdTokenVerifier` with one key for all providers."""
+
+    def __init__(self, now_ns: Callable[[], int]) -> None:
+        self._now_ns = now_ns
+
+    @cached_property
+    def _key(self) -> Key:
+        return generate_key()
+
+    def sign(self, claims: dict) -> str:
+        """Return a new token."""
+        return sign_id_token(self._key, claims, self._now_ns() // 10**9)
+
+    async def verify(self, text: str, provider: Provider) -> IdToken:
+        return verify_id_token(text, provider, KeySet([self._key]), self._now_ns() // 10**9)
+
+    def get_failure(self, provider: Provider) -> str:
+        return ""

@@ -21,6 +21,7 @@ from manager.core.objects.node import ManagerMember, Node
 from manager.core.store.migrate import SCHEMA
 from manager.core.store.transaction import Transaction
 from manager.store.replicated_store import ReplicatedStore
+from tests.fakes.id_tokens import FakeIdTokenVerifier
 from tests.fakes.image_verifier import FakeImageVerifier
 from tests.fakes.membership import FakeMembership, member
 from tests.fakes.proposer import FakeProposer
@@ -65,6 +66,7 @@ class SmallCluster:
         self.log = FakeProposer(self.store.apply)
         self.members = FakeMembership()
         self.issuer = LocalIssuer()
+        self.id_tokens = FakeIdTokenVerifier(lambda: self.now_ns)
         self.images = FakeImageVerifier()
         self.env = ClusterEnv(
             node_id="m1",
@@ -73,6 +75,7 @@ class SmallCluster:
             issuer=self.issuer,
             external_issuer=CfsslIssuer(lambda: None),
             on_unlock_key_shown=lambda: None,
+            id_tokens=self.id_tokens,
             open_image_verifier=self.images.open,
             logs=LeaderLogs(lambda: None, lambda: None, _no_channel),
         )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -33,7 +33,7 @@ _MAX_KEYS: Final = 100
 
 
 class KeyCache:
-    """Verifies ID tokens, and fetches keys only when a login needs them."""
+    """Implements `IdTokenVerifier`. It fetches keys only when a login needs them."""
 
     def __init__(self, clock: Clock, fetch: FetchDocument) -> None:
         self._clock = clock
@@ -46,11 +46,6 @@ class KeyCache:
         if key not in self._issuers:
             self._issuers[key] = _IssuerKeys(self._clock, self._fetch)
         return await self._issuers[key].verify(text, provider)
-
-    def retain(self, providers: Iterable[Provider]) -> None:
-        """Forget the keys of all other providers."""
-        for key in self._issuers.keys() - {(p.Issuer, p.CA) for p in providers}:
-            del self._issuers[key]
 
     def get_failure(self, provider: Provider) -> str:
         """Return the reason why the last fetch of a provider's keys failed; "" if it did not."""

@@ -41,3 +41,12 @@ class StoredCredential(StoredObject, frozen=True, kw_only=True):
     """A credential, under its id."""
 
     credential: Credential = _NO_CREDENTIAL
+
+
+class UsedIdToken(StoredObject, frozen=True, kw_only=True):
+    """An ID token that has served a login, under its digest.
+
+    expires_s:  in seconds since the epoch. The next login after that time removes the object.
+    """
+
+    expires_s: int = 0

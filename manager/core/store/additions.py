@@ -58,6 +58,7 @@ KINDS: Final[dict[str, int]] = {
     "access_settings": 3,
     "user": 3,
     "credential": 3,
+    "used_id_token": 3,
 }
 """Added kinds of objects and their schemas."""
 

@@ -29,6 +29,7 @@ from manager.core.store.tables import (
     STACK_REVISIONS,
     SYNC_PROBLEMS,
     TASKS,
+    USED_ID_TOKENS,
     USERS,
     VOLUMES,
     T,
@@ -182,6 +183,7 @@ class View:
     access_settings = _RowsAttribute(ACCESS_SETTINGS)
     users = _RowsAttribute(USERS)
     credentials = _RowsAttribute(CREDENTIALS)
+    used_id_tokens = _RowsAttribute(USED_ID_TOKENS)
 
     def __init__(self, state: StoreState) -> None:
         self._state = state

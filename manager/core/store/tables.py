@@ -30,7 +30,7 @@ from api.cluster_errors import (
 from api.errors import NoSuchNetwork, NotFound
 from api.types.services import ServiceSpec
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
-from manager.core.objects.access import AccessSettings, StoredCredential, StoredUser
+from manager.core.objects.access import AccessSettings, StoredCredential, StoredUser, UsedIdToken
 from manager.core.objects.certificate import AcmeAccount, Certificate
 from manager.core.objects.claim import Claim
 from manager.core.objects.cluster import Cluster
@@ -357,7 +357,10 @@ ACCESS_SETTINGS: Table[AccessSettings] = Table("access_settings", AccessSettings
 USERS: Table[StoredUser] = Table(
     "user",
     StoredUser,
-    {"name": _name_index(lambda stored: stored.user.Name, "user")},
+    {
+        "name": _name_index(lambda stored: stored.user.Name, "user"),
+        "subject": TableIndex(lambda stored: (stored.user.Subject,), ("user",)),
+    },
     name=lambda stored: stored.user.Name,
 )
 CREDENTIALS: Table[StoredCredential] = Table(
@@ -365,6 +368,7 @@ CREDENTIALS: Table[StoredCredential] = Table(
     StoredCredential,
     {"user": TableIndex(lambda stored: (stored.credential.UserID,), ("credential",))},
 )
+USED_ID_TOKENS: Table[UsedIdToken] = Table("used_id_token", UsedIdToken, {})
 
 TABLES: Mapping[str, Table[Any]] = {
     table.kind: table
@@ -372,6 +376,6 @@ TABLES: Mapping[str, Table[Any]] = {
         CLUSTERS, NODES, SERVICES, TASKS, NETWORKS, CLAIMS,
         SECRETS, CONFIGS, VOLUMES, EXTENSIONS, RESOURCES, REVISIONS, ROLLOUTS,
         CERTIFICATES, ACME_ACCOUNTS, SIGNING_KEYS, SYNC_PROBLEMS, STACK_REVISIONS,
-        ACCESS_SETTINGS, USERS, CREDENTIALS,
+        ACCESS_SETTINGS, USERS, CREDENTIALS, USED_ID_TOKENS,
     )
 }  # fmt: skip

@@ -38,6 +38,7 @@ from manager.core.store.tables import (
     STACK_REVISIONS,
     SYNC_PROBLEMS,
     TASKS,
+    USED_ID_TOKENS,
     USERS,
     VOLUMES,
     T,
@@ -157,6 +158,7 @@ class Transaction:
     access_settings = _EditableRowsAttribute(ACCESS_SETTINGS)
     users = _EditableRowsAttribute(USERS)
     credentials = _EditableRowsAttribute(CREDENTIALS)
+    used_id_tokens = _EditableRowsAttribute(USED_ID_TOKENS)
 
     def __init__(self, draft: StoreDraft, now_ns: int) -> None:
         self._draft = draft

@@ -13,6 +13,7 @@ from api.types.overview import Finding, Overview
 from api.types.overview import FindingLevel as Level
 from manager.access.core.findings import check_access
 from manager.access.core.sockets import check_socket
+from manager.access.oidc.core.findings import check_providers
 from manager.core.store.query import View
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.identity.core.status import check_signing_keys
@@ -45,6 +46,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     autoscalers: Sequence[AutoscalerStatus] = ()
     gateway_reports: Mapping[str, GatewayReport] | None = None
     registry_mirrors: Sequence[str] = ()
+    provider_failures: Mapping[str, str] = {}
 
 
 def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
@@ -71,6 +73,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     yield from check_root_rotation(view)
     yield from check_signing_keys(view)
     yield from check_access(view)
+    yield from check_providers(observed.provider_failures)
     yield from check_nodes(view)
     yield from check_stacks(view, now_ns)
     yield from check_trust(view, observed.registry_mirrors, now_ns)

@@ -58,6 +58,7 @@ def other_system() -> str:
     ]
     return f"""
 import os, socket, sys
+import urllib.request  # on "darwin", it would load a part of Python that only macOS has
 sys.modules.update(dict.fromkeys({[*libraries, *_UNIX_MODULES, *_NODE_MODULES]}))
 sys.platform = "darwin"
 del socket.AF_UNIX, os.statvfs, os.geteuid, os.fork

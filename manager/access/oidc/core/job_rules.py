@@ -15,7 +15,7 @@ from api.types.providers import JobRule
 REPOSITORY_CLAIMS: Final = ("repository_id", "repository", "project_id", "project_path")
 REF_CLAIMS: Final = ("ref", "ref_path", "environment")
 
-_USER: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
+_USER: Final = re.compile(r"[a-z0-9][a-z0-9_.-]{0,63}")
 _WILDCARD: Final = "*"
 _NAMED_REF: Final = re.compile(r"refs/(?:heads|tags)/[^*]")
 
@@ -24,7 +24,7 @@ def find_rule_problem(rule: JobRule) -> str:
     """Return the reason why a rule is invalid or admits too many jobs; "" if there is none."""
     claims = rule.Claims
     if not _USER.fullmatch(rule.User):
-        return "user must be a name of letters, digits, dots, hyphens and underscores"
+        return "user must be a name of lowercase letters, digits, dots, hyphens and underscores"
     for name, value in claims.items():
         if not value or _WILDCARD in value[:-1]:
             return f"the claim {name} needs a value, in which * may only be the last character"

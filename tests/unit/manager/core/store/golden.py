@@ -30,7 +30,7 @@ from api.types.signers import CosignSigner, Signer
 from api.types.swarm import SwarmSpec
 from api.types.tasks import TaskState, TaskStatus
 from api.types.trust import TrustPolicy, TrustRule
-from manager.core.objects.access import AccessSettings, StoredCredential, StoredUser
+from manager.core.objects.access import AccessSettings, StoredCredential, StoredUser, UsedIdToken
 from manager.core.objects.certificate import (
     ACCOUNT_ID,
     AcmeAccount,
@@ -119,6 +119,7 @@ def _create(tx: Transaction, schema: int) -> None:
             ID="c1", Kind=CredentialKind.TOKEN, UserID="u1", Created=1, Expires=2
         )
         tx.credentials.create(StoredCredential(id="c1", credential=credential))
+        tx.used_id_tokens.create(UsedIdToken(id="d1", expires_s=2))
         tx.sync_problems.create(SyncProblem(id="vault", reason="Vault is sealed"))
         _add_trust_policy(tx)
         tx.signing_keys.create(SigningKey(id="sk1", private_pem="KEY", public_jwk={"kty": "RSA"}))

@@ -1,4 +1,4 @@
-"""Fetch a provider's public documents."""
+"""The verifier of ID tokens, which fetches the keys of providers over HTTPS."""
 
 from __future__ import annotations
 
@@ -7,13 +7,20 @@ from typing import Final
 
 from api.oidc import ProviderUnavailable
 from api.types.providers import Provider
+from manager.access.oidc.key_cache import KeyCache
 from manager.adapters.http_client import HttpRequestFailed, request
 from manager.core.credentials import HttpCredentials
+from process.clock import Clock
 
 _TIMEOUT_S: Final = 5.0
 
 
-async def fetch_document(provider: Provider, url: str) -> bytes:
+def create_verifier(clock: Clock) -> KeyCache:
+    """Return an `IdTokenVerifier` that has no keys yet."""
+    return KeyCache(clock, _fetch_document)
+
+
+async def _fetch_document(provider: Provider, url: str) -> bytes:
     """Return up to a megabyte, without following redirects. Errors: ProviderUnavailable."""
     credentials = HttpCredentials(ca_certificates=provider.CA)
     try:

@@ -1,0 +1,84 @@
+"""Keep the users of providers in the cluster's state, and accept each ID token once."""
+
+from __future__ import annotations
+
+import shlex
+
+from msgspec.structs import replace
+
+from api.errors import PermissionDenied
+from api.ids import new_object_id
+from api.types.access import AccessPolicy, User
+from manager.access.logins.core.credentials import get_now_s
+from manager.access.logins.core.users import find_user, save_user
+from manager.access.oidc.core.claims import ProviderUser
+from manager.access.oidc.core.tokens import IdToken, InvalidIdToken
+from manager.core.objects.access import UsedIdToken
+from manager.core.store.transaction import Transaction
+from process.printable import sanitize_line
+
+
+class UserRefused(PermissionDenied):
+    """The token is valid, but its user may not log in."""
+
+
+def admit_user(
+    tx: Transaction, policy: AccessPolicy, claimed: ProviderUser, token: IdToken
+) -> User:
+    """Create or update a token's user. Errors: InvalidIdToken, UserRefused."""
+    _use_token(tx, token)
+    _require_grant(policy, claimed)
+    user = _find_by_subject(tx, claimed)
+    namesake = find_user(tx, claimed.name)
+    if namesake is not None and (user is None or namesake.ID != user.ID):
+        raise UserRefused(
+            f"the name {claimed.name} belongs to another account of the provider; if that account "
+            f"is gone, an administrator can run `skep user rm {shlex.quote(namesake.Name)}`"
+        )
+    user = user or User(ID=new_object_id(), Name="", Issuer=claimed.issuer, Subject=claimed.subject)
+    user = replace(user, Name=claimed.name, Groups=claimed.groups)
+    save_user(tx, user)
+    return user
+
+
+def record_refused_login(tx: Transaction, claimed: ProviderUser, token: IdToken) -> bool:
+    """Replace a known user's groups, so that earlier certificates lose the old groups' rights.
+
+    Returns whether the groups have changed.
+    """
+    user = _find_by_subject(tx, claimed)
+    if user is None or user.Groups == claimed.groups:
+        return False
+    _use_token(tx, token)
+    save_user(tx, replace(user, Groups=claimed.groups))
+    return True
+
+
+def _require_grant(policy: AccessPolicy, claimed: ProviderUser) -> None:
+    groups = set(claimed.groups)
+    if any(grant.User == claimed.name or grant.Group in groups for grant in policy.Grants):
+        return
+    listed = sanitize_line(", ".join(claimed.groups)) or "none"
+    raise UserRefused(
+        f"{claimed.name} has no grant in this cluster (groups: {listed}): ask an administrator"
+    )
+
+
+def _find_by_subject(tx: Transaction, claimed: ProviderUser) -> User | None:
+    """Return a subject's user. Two providers with one issuer have a user each."""
+    prefix = f"{claimed.name.partition(':')[0]}:"
+    users = (stored.user for stored in tx.users.by(subject=claimed.subject))
+    return next(
+        (u for u in users if u.Issuer == claimed.issuer and u.Name.startswith(prefix)), None
+    )
+
+
+def _use_token(tx: Transaction, token: IdToken) -> None:
+    now_s = get_now_s(tx)
+    if token.expires_s <= now_s:  # while the login waited; its record may already be gone
+        raise InvalidIdToken("it has expired")
+    if token.digest in tx.used_id_tokens:
+        raise InvalidIdToken("it has already been used for a login: get a new token")
+    for expired in [used for used in tx.used_id_tokens.scan() if used.expires_s <= now_s]:
+        tx.used_id_tokens.remove(expired.id)
+    tx.used_id_tokens.create(UsedIdToken(id=token.digest, expires_s=token.expires_s))

@@ -1,0 +1,71 @@
+"""List the providers, and exchange an ID token for a certificate."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from msgspec.structs import replace
+
+from api.errors import Conflict, NotFound
+from api.oidc import derive_nonce
+from api.types.access import AccessPolicy
+from api.types.logins import IdTokenLoginRequest, LoginResponse
+from api.types.providers import LoginProvider, Provider
+from manager.access.core.state import get_access_policy
+from manager.access.logins.certificates import issue_certificate
+from manager.access.logins.core.credentials import Login, get_now_s
+from manager.access.oidc.core.claims import derive_user
+from manager.access.oidc.core.providers import describe_provider, get_lifetime_s
+from manager.access.oidc.core.tokens import verify_nonce
+from manager.access.oidc.core.users import UserRefused, admit_user, record_refused_login
+from manager.access.propagation import wait_for_nodes
+from manager.cluster.env import ClusterEnv
+from manager.core.store.transaction import Transaction
+from process.printable import sanitize_line
+
+
+def list_providers(env: ClusterEnv) -> list[LoginProvider]:
+    """Return the public settings of the policy's providers."""
+    policy = get_access_policy(env.store.view()) or AccessPolicy()
+    return [describe_provider(provider) for provider in policy.Providers]
+
+
+async def log_in_with_id_token(
+    env: ClusterEnv, request: IdTokenLoginRequest, annotate: Callable[..., None]
+) -> LoginResponse:
+    """Return a certificate for a token's user. `annotate` adds facts to the audit record.
+
+    Errors:  Unauthenticated; UserRefused; ProviderUnavailable; those of `issue_certificate`.
+    """
+    provider = _require_provider(get_access_policy(env.store.view()), request.Provider)
+    token = await env.id_tokens.verify(request.IDToken, provider)
+    subject = sanitize_line(token.claims["sub"])
+    annotate(subject=subject)
+    if provider.ClientID:
+        verify_nonce(token, derive_nonce(request.CSR), is_required=request.HasNonce)
+    claimed = derive_user(provider, token.claims)
+    annotate(user=claimed.name, groups=claimed.groups)
+    lifetime_s = get_lifetime_s(provider)
+
+    def authenticate(tx: Transaction) -> Login:
+        policy = get_access_policy(tx)
+        if policy is None or provider not in policy.Providers:
+            raise Conflict(f"the provider {provider.Name} changed during the login: try again")
+        user = admit_user(tx, policy, claimed, token)
+        return Login(user, f"login as {subject}", get_now_s(tx) + lifetime_s)
+
+    try:
+        limited = replace(request, TTL=request.TTL or lifetime_s)
+        return await issue_certificate(env, limited, authenticate)
+    except UserRefused:
+        if await env.store.update(partial(record_refused_login, claimed=claimed, token=token)):
+            await wait_for_nodes(env)
+        raise
+
+
+def _require_provider(policy: AccessPolicy | None, name: str) -> Provider:
+    for provider in policy.Providers if policy else ():
+        if provider.Name == name:
+            return provider
+    raise NotFound(f"the access policy has no provider {sanitize_line(name, 64)}")

@@ -1,0 +1,22 @@
+"""The interface that verifies the ID tokens of providers."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+from api.types.providers import Provider
+
+if TYPE_CHECKING:
+    from manager.access.oidc.core.tokens import IdToken
+
+
+class IdTokenVerifier(Protocol):
+    """Verifies ID tokens with the keys that it fetches from their providers."""
+
+    async def verify(self, text: str, provider: Provider) -> IdToken:
+        """Verify a provider's token. Errors: InvalidIdToken, ProviderUnavailable."""
+        ...
+
+    def get_failure(self, provider: Provider) -> str:
+        """Return the reason why the last fetch of a provider's keys failed; "" if it did not."""
+        ...

@@ -1,0 +1,40 @@
+"""Routes of logins through an OpenID Connect provider. Not in Docker's API."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Annotated
+
+from fastapi import APIRouter, Request
+
+from api.http.bodies import JsonResponse, body
+from api.http.openapi import describe
+from api.http.principals import annotate
+from api.types.logins import IdTokenLoginRequest, LoginResponse
+from api.types.providers import LoginProvider
+from manager.routes.envs import Cluster
+from manager.routes.logins import limit_failures
+
+router = APIRouter()
+
+
+@router.get("/cluster/access/login/providers", openapi_extra=describe(list[LoginProvider]))
+async def get_providers(env: Cluster) -> JsonResponse:
+    """List the providers, with the settings that a client needs to get an ID token."""
+    from manager.access.oidc.login import list_providers  # noqa: PLC0415 - off in most clusters
+
+    return JsonResponse(list_providers(env))
+
+
+@router.post("/cluster/access/login/oidc", openapi_extra=describe(LoginResponse))
+async def post_id_token_login(
+    env: Cluster, request: Request, login: Annotated[IdTokenLoginRequest, body(IdTokenLoginRequest)]
+) -> JsonResponse:
+    """Exchange an ID token and a signing request for a certificate."""
+    from manager.access.oidc.login import log_in_with_id_token  # noqa: PLC0415 - as above
+
+    annotate(request.scope, method="oidc", provider=login.Provider)
+    with limit_failures(request):
+        return JsonResponse(
+            await log_in_with_id_token(env, login, partial(annotate, request.scope))
+        )

@@ -1,0 +1,1 @@
+"""Logins at real OpenID Connect providers, without a cluster."""
