@@ -16,6 +16,11 @@ def compute_credential_id(content: bytes) -> str:
     return hashlib.sha256(content).hexdigest()
 
 
+def is_authority_name(common_name: str) -> bool:
+    """Return whether a name is that of the users' CA, ignoring case and spacing as X.509 does."""
+    return common_name.lower().split() == AUTHORITY_NAME.lower().split()
+
+
 def find_bearer_token(authorization: bytes) -> bytes | None:
     """Return the token in an Authorization header; None unless it has Skep's prefix."""
     scheme, _, token = authorization.partition(b" ")

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from starlette.types import Scope
 
-from api.access.credentials import AUTHORITY_NAME, compute_credential_id, find_bearer_token
+from api.access.credentials import compute_credential_id, find_bearer_token, is_authority_name
 from api.access.principal import (
     SYSTEM,
     Principal,
@@ -150,7 +150,7 @@ def identify_peer(transport: Any) -> Principal:
         return Principal(kind, address, address=address)
     subject = certificate.get("subject", ())
     name = ("a client with a certificate", *_list_attributes(subject, "commonName"))[-1]
-    if AUTHORITY_NAME in _list_attributes(certificate.get("issuer", ()), "commonName"):
+    if any(map(is_authority_name, _list_attributes(certificate.get("issuer", ()), "commonName"))):
         der = transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
         return Principal(
             PrincipalKind.LOGIN, name, address=address, credential_id=compute_credential_id(der)

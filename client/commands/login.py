@@ -11,7 +11,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from api.errors import Conflict, InvalidArgument, NotFound, SkepError
+from api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unauthenticated
 from api.types.logins import (
     AccessChangeResponse,
     CertificateRequest,
@@ -23,6 +23,7 @@ from client.command import Command, UsageError
 from client.connection.api_client import ApiClient, ErrorResponse
 from client.connection.resolve import choose_context, read_context_endpoint
 from client.connection.token import TOKEN_VARIABLE, check_token, read_token_variable
+from client.connection.transport import UnverifiedServer
 from client.core.endpoint import Endpoint, TlsFiles, parse_endpoint
 from client.docker_config import DEFAULT_CONTEXT, get_config_dir
 from client.exit_codes import ExitCode
@@ -83,6 +84,7 @@ def _log_in(args: argparse.Namespace) -> int:
     api = ApiClient(replace(endpoint, tls=TlsFiles(should_verify=True, ca=ca_file)))
     key, csr = create_key_and_request()
     request = CertificateRequest(CSR=csr, TTL=args.ttl)
+    _check_connection(api)
     response, provider = _request_certificate(api, args, request, previous)
     login = LoginRecord(str(endpoint), response.User, response.Expires, provider)
     context.write(login, key, response.Certificate, ca)
@@ -91,6 +93,20 @@ def _log_in(args: argparse.Namespace) -> int:
     print_warnings(response.Warnings)
     print_lines(_describe_login(args, context, login))
     return ExitCode.OK
+
+
+def _check_connection(api: ApiClient) -> None:
+    """Fail before the user is asked for anything, with the likely cause of a TLS error."""
+    try:
+        api.call("GET", "/_ping")
+    except UnverifiedServer as error:
+        advice = "Use a name that the certificate lists, and give its CA with --tlscacert."
+        raise SkepError(f"{error.message}\n{advice}") from error
+    except Unauthenticated as error:
+        raise SkepError(
+            f"{api.endpoint} accepts no logins: its cluster has no access policy, or its version "
+            "of Skep is too old"
+        ) from error
 
 
 def _request_certificate(
@@ -161,6 +177,8 @@ def _choose_target(args: argparse.Namespace) -> tuple[LoginContext, Endpoint, Lo
     if args.address and args.host:
         raise UsageError("name the manager once: either as ADDRESS or with --host")
     address = args.address or args.host
+    if not address and not args.context and os.environ.get("DOCKER_HOST", "").startswith("tcp://"):
+        address = os.environ["DOCKER_HOST"]
     if not address:
         context, previous = _find_login(args, "name a manager: `skep login ADDRESS`")
         return context, _parse_address(previous.Host), previous
@@ -213,8 +231,8 @@ def _describe_login(
     args: argparse.Namespace, context: LoginContext, login: LoginRecord
 ) -> list[str]:
     lines = [f"Logged in to {login.Host} as {login.User} until {format_unix_time(login.Expires)}."]
-    args.context = args.host = None
-    if choose_context(args) == context.name:
+    without_flags = argparse.Namespace(docker_config=args.docker_config, context=None, host=None)
+    if choose_context(without_flags) == context.name:
         return lines
     if os.environ.get("DOCKER_HOST") or os.environ.get("DOCKER_CONTEXT"):
         return [*lines, f"To use it: unset DOCKER_HOST; export DOCKER_CONTEXT={context.name}"]

@@ -12,7 +12,7 @@ import threading
 from contextlib import suppress
 
 from api.errors import InvalidArgument, Unauthenticated
-from client.connection.transport import SocketTransport
+from client.connection.transport import SocketTransport, UnverifiedServer
 from client.core.endpoint import Endpoint, TlsFiles
 
 _CHUNK_BYTES = 256 * 1024
@@ -106,7 +106,7 @@ class TlsTransport:
     def _explain(self, error: ssl.SSLError) -> Exception:
         reason = (error.reason or str(error)).lower().replace("_", " ")
         if isinstance(error, ssl.SSLCertVerificationError):
-            return Unauthenticated(
+            return UnverifiedServer(
                 f"cannot verify the certificate of {self._endpoint}: {error.verify_message}"
             )
         if "alert certificate expired" in reason:

@@ -6,12 +6,16 @@ import socket
 from contextlib import suppress
 from typing import Protocol
 
-from api.errors import Unsupported
+from api.errors import Unauthenticated, Unsupported
 from client.core.endpoint import Endpoint
 
 
 class RelayNotFound(Unsupported):
     """The node lacks the program that relays an ssh connection. Nothing reached the daemon."""
+
+
+class UnverifiedServer(Unauthenticated):
+    """The daemon's certificate has another name, or an unknown issuer, or has expired."""
 
 
 class Transport(Protocol):

@@ -28,6 +28,7 @@ from manager.core.store.tables import (
     SIGNING_KEYS,
     STACK_REVISIONS,
     SYNC_PROBLEMS,
+    USERS,
 )
 from manager.core.store.watch import WatchFilter
 from manager.events.core.changes import to_object_events
@@ -44,6 +45,7 @@ EVENT_TABLES = (
     SIGNING_KEYS,
     STACK_REVISIONS,
     SYNC_PROBLEMS,
+    USERS,
 )
 # Minimum interval between two writes to the client; events within it are batched.
 _BATCH_DELAY_S = 0.02

@@ -11,9 +11,10 @@ from api.types.cluster_events import ClusterEvent
 from api.types.stacks import NAMESPACE_LABEL
 from api.types.tasks import TaskState
 from manager.access.core.findings import to_access_event
+from manager.access.logins.core.events import to_user_event
 from manager.autoscale.core.events import to_scaling_event
 from manager.core.object_events import ObjectEvent, to_object_event
-from manager.core.objects.access import AccessSettings
+from manager.core.objects.access import AccessSettings, StoredUser
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.objects.owners import get_owner
@@ -45,6 +46,7 @@ _CONVERTERS: Mapping[type, Callable[[StoreEvent], ObjectEvent | None]] = {
     Cluster: to_policy_event,
     SigningKey: to_key_event,
     StackRevision: to_stack_event,
+    StoredUser: to_user_event,
     SyncProblem: to_sync_event,
 }
 """The kinds of objects that have events of their own, instead of create, update and remove."""
@@ -111,7 +113,7 @@ def _get_labels(subject: Any) -> Mapping[str, str]:
         case Task():
             container = subject.spec.ContainerSpec
             return {**((container and container.Labels) or {}), **subject.service_labels}
-        case AccessSettings() | SigningKey():
+        case AccessSettings() | SigningKey() | StoredUser():
             return {}
         case StackRevision() | SyncProblem():
             return {NAMESPACE_LABEL: subject.stack} if subject.stack else {}

@@ -25,6 +25,7 @@ _TYPES = (
     "stack",
     "task",
     "trust",
+    "user",
     GAP,
 )
 

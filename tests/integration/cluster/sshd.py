@@ -14,7 +14,11 @@ from tests.integration.node.node import wait_until
 
 SSHD = shutil.which("sshd") or shutil.which("sshd", path="/usr/sbin")
 # sshd needs /run/sshd, which a private /run provides.
-_ENTER = 'mount -t tmpfs tmpfs /run && mkdir /run/sshd && exec "$@"'
+_ENTER = """
+mount -t tmpfs tmpfs /run && mkdir /run/sshd || exit
+for name in passwd group; do [ ! -e "$0/$name" ] || mount --bind "$0/$name" /etc/$name || exit; done
+exec "$@"
+"""
 
 
 @contextmanager
@@ -22,6 +26,7 @@ def serve_ssh(host: Host, directory: Path, environment: Mapping[str, str]) -> It
     """Run sshd for sessions with this environment; yield a directory for the client's PATH.
 
     Its `ssh` reaches the server as `node1`, and as `stranger` with a key that the server lacks.
+    Files `passwd` and `group` in the directory replace the system's, for the server only.
     """
     for name in ("host_key", "user_key", "stranger_key"):
         run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(directory / name))
@@ -48,7 +53,7 @@ def serve_ssh(host: Host, directory: Path, environment: Mapping[str, str]) -> It
     log.touch()
     command = [
         "nsenter", f"--net=/run/netns/{host.network.namespace(host.number)}",
-        "unshare", "--mount", "--propagation=slave", "sh", "-c", _ENTER, "-",
+        "unshare", "--mount", "--propagation=slave", "sh", "-c", _ENTER, str(directory),
         str(SSHD), "-D", "-f", str(directory / "sshd_config"), "-E", str(log),
     ]  # fmt: skip
     with subprocess.Popen(command) as server:

@@ -135,7 +135,7 @@ def remove_credentials(tx: Transaction, credentials: Iterable[Credential]) -> No
 
 
 def _make_room(tx: Transaction, kind: CredentialKind, login: Login) -> None:
-    """Enforce the limits. A login never fails at the user's limit: the oldest certificate goes."""
+    """Enforce the limits. At a user's limit, a login revokes the oldest certificate."""
     user, now_s = login.user, get_now_s(tx)
     credentials = list_credentials(tx, user.ID)
     remove_credentials(tx, (c for c in credentials if c.Expires <= now_s))
@@ -143,8 +143,7 @@ def _make_room(tx: Transaction, kind: CredentialKind, login: Login) -> None:
     certificates = [c for c in valid if c.Kind is CredentialKind.CERTIFICATE]
     if kind is CredentialKind.CERTIFICATE:
         if len(certificates) >= MAX_CERTIFICATES_PER_USER:
-            ancestors = _list_ancestors(tx, login.parent_id)
-            revoke_credential(tx, next(c for c in certificates if c.ID not in ancestors))
+            _revoke_oldest(tx, certificates, login)
     elif len(valid) - len(certificates) >= MAX_TOKENS_PER_USER:
         raise Conflict(
             f"{user.Name} has {MAX_TOKENS_PER_USER} tokens, which is the limit: remove one with "
@@ -157,10 +156,15 @@ def _make_room(tx: Transaction, kind: CredentialKind, login: Login) -> None:
         )
 
 
-def _list_ancestors(tx: Transaction, credential_id: str) -> set[str]:
-    """Return the id of a credential, and the ids of all that it was obtained with."""
-    ancestors = set()
-    while (stored := tx.credentials.get(credential_id)) is not None:
-        ancestors.add(credential_id)
-        credential_id = stored.credential.ParentID
-    return ancestors
+def _revoke_oldest(tx: Transaction, certificates: list[Credential], login: Login) -> None:
+    """Revoke the oldest certificate that the login does not descend from. Errors: Conflict."""
+    ancestors, parent_id = set(), login.parent_id
+    while (parent := tx.credentials.get(parent_id)) is not None:
+        ancestors.add(parent_id)
+        parent_id = parent.credential.ParentID
+    oldest = next((c for c in certificates if c.ID not in ancestors), None)
+    if oldest is None:
+        raise Conflict(
+            f"{login.user.Name} has {len(certificates)} certificates, which is the limit"
+        )
+    revoke_credential(tx, oldest)

@@ -1,0 +1,276 @@
+"""Logins on two managers and a worker: docs/login.md, revocation, forged headers, and ssh."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import shutil
+import signal
+import ssl
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from api.access.failures import BURST
+from api.access.principal import SYSTEM, encode_principal
+from api.types.access import AccessPolicy, AccessScope, Grant
+from pki.certificates import new_csr
+from pki.keys import new_key
+from tests.fakes.web_certificates import make_certificate
+from tests.integration.cluster.access import (
+    SKEP,
+    TLS_PORT,
+    add_tls_ports,
+    apply_policy,
+    call_as_root,
+    connect,
+    create_token,
+    get_ca_file,
+    log_in,
+    request_over_tls,
+)
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
+from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
+from tests.integration.cluster.sshd import SSHD, serve_ssh
+from tests.integration.cluster.swarm import create_swarm
+from tests.integration.node.node import TIMEOUT_SCALE, wait_until
+from tests.manual import shell
+from tests.manual.pages import example
+
+POLICY = AccessPolicy(
+    Scopes=[AccessScope(Name="shop")], Grants=[Grant(Group="shop", Role="deployer", Scope="shop")]
+)
+FORGED = {"Skep-Principal": encode_principal(SYSTEM), "Skep-Author": "root@forged"}
+
+
+@pytest.fixture(scope="module")
+def swarm() -> Iterator[Cluster]:
+    """Provide a leader, a follower that is set up as in the manual, and a worker with a task."""
+    with hosts_on_a_lan(3) as hosts:
+        leader, follower, worker = hosts
+        flags = follower.flags
+        add_tls_ports(hosts)
+        paths = {"/etc/skep": str(follower.root)}
+        settings = json.loads(example("login.md", "daemon", paths))
+        follower.flags = (*flags, "--host", settings.pop("hosts")[1])
+        (follower.root / "daemon.json").write_text(json.dumps(settings))
+        create_swarm(hosts, managers=2, heartbeat="5s")
+        load_busybox([worker])
+        apply_policy(leader, POLICY)
+        create_service(
+            leader, "shop_web", "--no-resolve-image", "--label=com.docker.stack.namespace=shop",
+            "--constraint=node.role==worker", "busybox", "sh", "-c", "echo up; exec sleep 1d",
+        )  # fmt: skip
+        yield hosts
+
+
+@pytest.fixture(scope="module")
+def container(swarm: Cluster) -> str:
+    [task] = wait_for_tasks(swarm[0], "shop_web", 1)
+    return str(task["Status"]["ContainerStatus"]["ContainerID"])
+
+
+def run_on_laptop(host: Host, commands: str) -> str:
+    """Run commands in a shell that has no daemon of its own."""
+    shutil.copy(get_ca_file(host), shell.home(host))
+    setup = (
+        "rm /run/skep.sock; export DOCKER_CONFIG=$PWD/laptop no_proxy='*'\n"
+        "unset DOCKER_HOST REQUESTS_CA_BUNDLE CURL_CA_BUNDLE\n"  # these two override docker-py's CA
+    )
+    return shell.run(host, setup + commands)
+
+
+def test_manual_adds_a_user_who_logs_in_and_out(swarm: Cluster, container: str) -> None:
+    _, follower, worker = swarm
+    shell.run(follower, example("login.md", "add-user"))
+
+    output = run_on_laptop(follower, example("login.md", "login", {"node1": follower.address}))
+    listing = run_on_laptop(follower, example("login.md", "worker", {"node3": worker.address}))
+    run_on_laptop(follower, example("login.md", "logout"))
+
+    assert ("shop_web" in output, "alice" in output, container[:12] in listing) == (True,) * 3
+    assert run_on_laptop(follower, "docker context ls -q") == "default\n"
+    assert swarm[0].get("/cluster/access/credentials?user=alice") == []
+
+
+def test_manual_uses_a_token_with_skep_curl_and_docker_py(swarm: Cluster) -> None:
+    follower, names = swarm[1], {"node1": swarm[1].address}
+    grant = "skep grant add viewer --user monitor --scope '*'"
+    shell.run(follower, example("login.md", "token") + grant)
+    script = shlex.quote(example("login.md", "docker-py", names))
+
+    output = run_on_laptop(
+        follower, f"{example('login.md', 'use-token', names)}{sys.executable} -c {script}"
+    )
+
+    assert ("monitor" in output, '"Hostname":"host2"' in output, "'host2'" in output) == (True,) * 3
+    secret = (shell.home(follower) / "monitor.token").read_text().strip().removeprefix("skep_")
+    patterns = ("*.log", "*.jsonl", "*.db*", "*.token")
+    files = [path for host in swarm for pattern in patterns for path in host.root.rglob(pattern)]
+    leaks = [path.name for path in files if secret.encode() in path.read_bytes()]
+    assert leaks == ["monitor.token"]
+
+
+def test_revoked_certificate_stops_at_once_and_its_streams_end(
+    swarm: Cluster, container: str
+) -> None:
+    leader, follower, worker = swarm
+    bob = log_in(follower, "bob", "shop")
+    execute = ("docker", "exec", container, "sh", "-c", "echo in; exec sleep 1d")
+    commands = [
+        (execute, follower),  # through a tunnel
+        (execute, worker),
+        (("docker", "logs", "-f", container), worker),
+        (("docker", "service", "logs", "-f", "shop_web"), follower),
+        (("docker", "events", "--since", "1h"), worker),
+        ((*SKEP, "events", "--since", "1h"), follower),
+    ]
+    with ExitStack() as stack:
+        streams = [stack.enter_context(bob.start(*line, host=host)) for line, host in commands]
+        for stream in streams:
+            stack.callback(stream.kill)
+        assert all(stream.stdout.readline() for stream in streams)
+        assert [stream.poll() for stream in streams] == [None] * len(streams)
+
+        response = call_as_root(leader, "POST", "/cluster/access/users/bob/revoke")
+
+        statuses = [bob.request("GET", "/containers/json", host=host)[0] for host in swarm]
+        assert (response["Warnings"], statuses) == ([], [401] * 3)
+        for stream in streams:
+            stream.communicate(timeout=20 * TIMEOUT_SCALE)
+    assert "removed the context" in bob.skep("logout").stdout
+
+
+def test_new_user_with_a_deleted_users_name_inherits_nothing(swarm: Cluster) -> None:
+    leader = swarm[0]
+    first = log_in(leader, "carol")
+    leader.skep("grant", "add", "viewer", "--user=carol", "--scope=*")
+    token = {"Authorization": f"Bearer {create_token(leader, 'carol')}"}
+    assert first.request("GET", "/services")[0] == 200
+
+    leader.skep("user", "rm", "carol")
+    second = log_in(leader, "carol")
+
+    for host, path in ((swarm[1], "/services"), (swarm[2], "/containers/json")):
+        assert first.request("GET", path, host=host)[0] == 401
+        assert request_over_tls(host, "GET", path, headers=token)[0] == 401
+        assert second.request("GET", path, host=host)[0] == 403
+
+
+def test_clients_own_headers_change_nothing_on_any_path(swarm: Cluster, container: str) -> None:
+    dave = log_in(swarm[0], "dave", "shop")
+    token = {"Authorization": f"Bearer {create_token(swarm[0], 'dave')}"}
+    clients = [({}, dave.tls_dir, 403), (token, None, 403), ({}, None, 401)]
+    foreign = swarm[2].docker("create", "busybox", "true").stdout.strip()
+    requests = [
+        *((host, "GET", "/swarm/unlockkey") for host in swarm[:2]),
+        *((host, "DELETE", "/cluster/access/users/dave") for host in swarm[:2]),
+        (swarm[2], "GET", f"/containers/{foreign}/json"),
+    ]
+    for headers, tls_dir, expected in clients:
+        options = {"headers": FORGED | headers, "tls_dir": tls_dir}
+        statuses = [request_over_tls(*request, **options)[0] for request in requests]
+        assert statuses == [expected] * len(requests)
+
+    for number, host in enumerate(swarm[:2]):
+        spec = {"Name": f"shop_c{number}", "Data": "eA=="}
+        created = request_over_tls(host, "POST", "/configs/create", spec, headers=FORGED | token)
+        assert created[0] == 201, created
+        assert "dave" in swarm[0].skep("config", "history", spec["Name"])
+    call_as_root(swarm[0], "POST", "/cluster/access/users/dave/update", {"Remove": ["shop"]})
+    tunnelled = f"/containers/{container}/json"
+    assert request_over_tls(swarm[1], "GET", tunnelled, headers=FORGED | token)[0] == 403
+
+
+def test_users_certificate_does_not_open_the_managers_port(swarm: Cluster) -> None:
+    erin = log_in(swarm[0], "erin")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.set_alpn_protocols(["h2"])
+    context.load_cert_chain(erin.tls_dir / "cert.pem", erin.tls_dir / "key.pem")
+
+    try:
+        with context.wrap_socket(connect(swarm[0], 2377)) as connection:
+            preface = connection.recv(1)  # a manager sends it to each client that it accepts
+    except (ssl.SSLError, ConnectionError):
+        preface = b""
+
+    assert preface == b""
+
+
+def test_failed_logins_are_limited_across_managers_without_a_lockout(swarm: Cluster) -> None:
+    body = {"Token": "skep_0", "CSR": new_csr(new_key()).decode()}
+
+    statuses = []
+    while 429 not in statuses and len(statuses) < 10 * BURST:
+        statuses.append(request_over_tls(swarm[1], "POST", "/cluster/access/login", body)[0])
+
+    assert (statuses[:BURST], statuses[-1]) == ([401] * BURST, 429)
+    assert log_in(swarm[1], "frank").request("GET", "/version")[0] == 200
+
+
+@pytest.mark.skipif(SSHD is None, reason="needs sshd")
+def test_unix_group_has_its_grant_through_ssh(swarm: Cluster) -> None:
+    follower = swarm[1]
+    directory = follower.root / "ssh"
+    directory.mkdir()
+    follower.root.chmod(0o711)
+    shutil.chown(follower.socket, group="staff")
+    accounts = [
+        line for line in Path("/etc/passwd").read_text().splitlines() if "nobody" not in line
+    ]
+    (directory / "passwd").write_text("\n".join([*accounts, "nobody:x:65534:65534::/:/bin/sh\n"]))
+    (directory / "group").write_text(f"staff:x:{follower.socket.stat().st_gid}:nobody\n")
+    session = {"PATH": str(Path(shutil.which("docker")).parent), "DOCKER_HOST": follower.url}
+    with serve_ssh(follower, directory, session) as programs:
+        client = f"export PATH={programs}:$PATH DOCKER_HOST=ssh://nobody@node1\n"
+        refusal = shell.run(follower, f"{client}docker node ls", exit_code=1)
+        shell.run(follower, example("login.md", "unix"))
+
+        output = shell.run(follower, f"{client}docker node ls")
+
+    assert "unix:nobody lacks the right 'list node'" in refusal
+    assert "host2" in output
+
+
+def test_daemon_takes_a_new_certificates_path_on_sighup(swarm: Cluster) -> None:
+    follower, renewed = swarm[1], make_certificate(swarm[1].address)
+    config, file = follower.root / "daemon.json", follower.root / "renewed.pem"
+    original = config.read_text()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+
+    def reload_until_served(settings: str, chain: bytes) -> None:
+        def is_served() -> bool:
+            with context.wrap_socket(connect(follower, TLS_PORT)) as connection:
+                return connection.getpeercert(binary_form=True) == ssl.PEM_cert_to_DER_cert(
+                    chain.decode()
+                )
+
+        config.write_text(settings)
+        follower.process.send_signal(signal.SIGHUP)
+        wait_until(is_served, "the daemon's new certificate")
+
+    file.write_bytes(renewed.pem)
+    paths = {"tlscert": str(file), "tlskey": str(file)}
+    reload_until_served(json.dumps(json.loads(original) | paths), renewed.chain)
+    reload_until_served(original, get_ca_file(follower).read_bytes())
+
+    assert follower.log.read_text().count("api.tls_reloaded") == 2
+
+
+def test_revocation_warns_about_a_node_that_it_has_not_reached(swarm: Cluster) -> None:
+    leader, _, worker = swarm
+    grace = log_in(leader, "grace")
+    worker.freeze()
+    try:
+        warnings = call_as_root(leader, "DELETE", "/cluster/access/users/grace")["Warnings"]
+    finally:
+        worker.thaw()
+
+    assert "has not reached host2" in warnings[0]
+    wait_until(lambda: grace.request("GET", "/version", host=worker)[0] == 401, "the revocation")
