@@ -10,7 +10,7 @@ from functools import lru_cache
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.errors import SkepError
+from api.errors import NoSuchContainer, SkepError
 from api.references import parse_normalized
 from api.types.containers import (
     ContainerSummary,
@@ -35,7 +35,7 @@ from engine.core.containers.container_state import Status
 from engine.core.containers.links import parse_links
 from engine.core.containers.status_text import status_text
 from engine.core.images.namespaces import split_namespace
-from engine.core.owners import Stacks
+from engine.core.owners import Stacks, is_selected
 
 _SECOND_NS = 1_000_000_000
 
@@ -124,10 +124,10 @@ def _select_records(
     if not any(filters.values()):
         return records
     before = min(
-        (env.store.resolve(ref).created_ns for ref in filters.get("before", ())), default=None
+        (_get_created_ns(env, ref, stacks) for ref in filters.get("before", ())), default=None
     )
     since = max(
-        (env.store.resolve(ref).created_ns for ref in filters.get("since", ())), default=None
+        (_get_created_ns(env, ref, stacks) for ref in filters.get("since", ())), default=None
     )
     resolved = ResolvedFilters(images=_resolve_ancestors(env, filters.get("ancestor", ())))
     return [
@@ -137,6 +137,13 @@ def _select_records(
         and (since is None or record.created_ns > since)
         and matches(filter_attributes(env, record), filters, resolved)
     ]
+
+
+def _get_created_ns(env: ContainersEnv, ref: str, stacks: Stacks) -> int:
+    record = env.store.resolve(ref)
+    if not is_selected(record.stack, stacks):
+        raise NoSuchContainer(ref)
+    return record.created_ns
 
 
 def _resolve_ancestors(env: ContainersEnv, refs: Iterable[str]) -> set[str]:

@@ -277,6 +277,15 @@ class _Files:
     async def list_ids(self) -> set[str]:
         return self._machine.keys("files")
 
+    async def open_shm(self, container_id: str, size: int) -> Path:
+        return self.shm(container_id)
+
+    async def close_shm(self, container_id: str) -> None:
+        return
+
+    def shm(self, container_id: str) -> Path:
+        return self.directory(container_id) / "shm"
+
     async def find_missing_paths(self, paths: Sequence[str]) -> list[str]:
         return [path for path in paths if path not in self.present]
 

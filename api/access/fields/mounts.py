@@ -109,13 +109,15 @@ def list_tmpfs_requirements(options: Iterable[str], field: str) -> list[Requirem
 
 
 def check_host_paths(scopes: Sequence[AccessScope]) -> None:
-    """Reject a host path below a writable one: a container could replace it with a symbolic link.
+    """Reject relative host paths, and paths that a container could replace with a symbolic link.
 
     Errors:  InvalidArgument.
     """
     paths = [_parse_host_path(text) for scope in scopes for text in scope.HostPaths]
     writable_paths = {path for path, is_writable in paths if is_writable}
     for path, _ in paths:
+        if not path.is_absolute() or ".." in path.parts:
+            raise InvalidArgument(f"the host path {path} must be absolute, and must not contain ..")
         if parents := writable_paths.intersection(path.parents):
             raise InvalidArgument(
                 f"the host path {path} is below the writable host path {min(parents)}, so a "

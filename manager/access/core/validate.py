@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from api.access.fields.mounts import check_host_paths
 from api.access.identity import ANONYMOUS_USER, CERTIFICATE_PREFIX, UNIX_PREFIX
 from api.access.review import check_choice
 from api.access.roles import ALL, BUILT_IN_ROLES, KINDS, VERBS
@@ -33,6 +34,7 @@ def validate_policy(policy: AccessPolicy) -> None:
     for scope in policy.Scopes:
         with _naming(f"scope {scope.Name}"):
             _check_scope(scope)
+    check_host_paths(policy.Scopes)
     for role in policy.Roles:
         with _naming(f"role {role.Name}"):
             _check_role(role)

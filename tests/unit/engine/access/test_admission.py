@@ -1,0 +1,278 @@
+"""The owners, entitlements and references of new containers."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from api.errors import PermissionDenied
+from api.types.containers import (
+    ContainerConfig,
+    ContainerCreateRequest,
+    HostConfig,
+    Mount,
+    VolumeDriverConfig,
+    VolumeOptions,
+)
+from engine.access.admission import TaskAdmission
+from engine.containers.create import create
+from engine.core.runtime.mount_points import HiddenFile
+from engine.images.record import LayerRecord
+from tests.fakes.node import IMAGE, LAYER, settled
+from tests.fakes.node_api import STACK_LABEL, NodeApi
+
+BIND_OPTIONS = {"type": "none", "o": "bind", "device": "/etc"}
+BIND_VOLUME = {
+    "Type": "volume",
+    "Target": "/v",
+    "VolumeOptions": {"DriverConfig": {"Options": BIND_OPTIONS}},
+}
+
+
+async def create_task(api, *mounts, owner="web", files=None):
+    request = ContainerCreateRequest(
+        Image="busybox",
+        Labels={"com.docker.swarm.task": ""},
+        HostConfig=HostConfig(Mounts=list(mounts)),
+    )
+    admission = TaskAdmission(api.env, api.env.scopes.get_index())
+    response = await create(
+        api.env, request, "", files, is_task=True, owner=owner, admission=admission
+    )
+    return response.Id
+
+
+async def add_image(api, **config):
+    image = replace(IMAGE, id="sha256:" + "b" * 64, config=ContainerConfig(Cmd=["sh"], **config))
+    await api.daemon.images.put(
+        image, [LayerRecord(LAYER, LAYER, 1000)], ["docker.io/library/odd:latest"]
+    )
+
+
+@pytest.mark.parametrize(
+    ("host_config", "entitlement"),
+    [
+        *(
+            ({mode: "host"}, "host-namespaces")
+            for mode in (
+                "NetworkMode",
+                "PidMode",
+                "IpcMode",
+                "UTSMode",
+                "UsernsMode",
+                "CgroupnsMode",
+            )
+        ),
+        ({"Binds": ["/etc:/host"]}, "host-paths"),
+        ({"Binds": ["/srv/web/link:/host"]}, "host-paths"),
+        ({"Binds": ["/etc/ssl/certs:/certs"]}, "host-paths"),
+        ({"Mounts": [BIND_VOLUME]}, "host-paths"),
+        ({"Privileged": True}, "privileged"),
+        ({"pRIVILEGED": True}, "privileged"),
+        ({"CapAdd": "all"}, "privileged"),
+        ({"SecurityOpt": ["seccomp=unconfined"]}, "security-options"),
+        ({"MaskedPaths": []}, "security-options"),
+        ({"ReadonlyPaths": ["/proc/bus"]}, "security-options"),
+        ({"Sysctls": {"net.ipv4.ip_forward": "1"}}, "security-options"),
+        ({"DeviceCgroupRules": ["b 8:* rwm"]}, "devices"),
+        ({"CgroupParent": "/"}, "no-limits"),
+        ({"OomScoreAdj": -1}, "no-limits"),
+        ({"PortBindings": {"80/tcp": [{"HostPort": "8090-8100"}]}}, "host-networking"),
+        ({"LogConfig": {"Type": "journald"}}, "daemon-requests"),
+    ],
+)
+async def test_field_needs_its_entitlement(api, host_config, entitlement):
+    reason = await api.refuse_container("alice", HostConfig=host_config)
+
+    assert f"lacks the entitlement '{entitlement}'" in reason
+    assert (api.env.store.all(), api.env.volumes.store.all(), api.daemon.files.present) == (
+        [],
+        [],
+        set(),
+    )
+    assert entitlement in await api.refuse_container("carol", HostConfig=host_config)
+    await api.create("erin", "entitled", HostConfig=host_config)
+
+
+async def test_harmless_fields_and_the_scopes_own_paths_and_ports_need_no_entitlement(api):
+    host_config = {
+        "Binds": ["/srv/web:/data", "/etc/ssl/certs:/certs:ro", "cache:/cache"],
+        "PortBindings": {"80/tcp": [{"HostPort": "8080"}], "81/tcp": [{}]},
+        "CapDrop": ["ALL"],
+        "CapAdd": ["chown"],
+        "SecurityOpt": ["no-new-privileges:true"],
+        "Tmpfs": {"/tmp": "size=1m,exec"},
+        "LogConfig": {"Config": {"max-size": "1m"}},
+        "Memory": 1 << 26,
+    }
+
+    container_id = await api.run("alice", "app", HostConfig=host_config)
+
+    assert api.env.store.get(container_id).state.is_running
+
+
+async def test_old_api_version_makes_a_read_only_path_count_as_writable(api):
+    body = {"Image": "busybox", "HostConfig": {"Binds": ["/etc/ssl/certs:/certs:ro"]}}
+
+    assert "host-paths" in await api.refuse("alice", "POST /v1.43/containers/create", body)
+
+
+async def test_host_config_in_its_legacy_places_has_no_effect(api):
+    container_id = await api.create("alice", "app", Privileged=True, Binds=["/:/host"])
+    await api.call("alice", "POST /containers/app/start", {"Privileged": True})
+
+    record = api.env.store.get(container_id)
+    assert (record.host_config.Privileged, record.mounts) == (False, [])
+
+
+async def test_container_and_its_new_volumes_get_an_owner(api):
+    await api.create(
+        "alice", "blog_app", Volumes={"/anonymous": {}}, HostConfig={"Binds": ["data:/d"]}
+    )
+
+    assert api.env.store.resolve("blog_app").stack == "blog"
+    assert [volume.stack for volume in api.env.volumes.store.all()] == ["blog", "blog"]
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"name": "shop_db"},
+        {"name": "0123456789ab"},
+        {"Labels": {STACK_LABEL: "shop"}},
+        {"Labels": {STACK_LABEL: "web", "com.docker.compose.project": "shop"}},
+        {"Labels": {"com.docker.swarm.task.id": "x"}},
+        {"HostConfig": {"Binds": ["shop_cache:/data"]}},
+        {"HostConfig": {"Binds": ["assets:/data"]}},
+        {
+            "HostConfig": {
+                "Mounts": [
+                    {
+                        "Type": "volume",
+                        "Target": "/v",
+                        "VolumeOptions": {"Labels": {STACK_LABEL: "shop"}},
+                    }
+                ]
+            }
+        },
+    ],
+)
+async def test_names_and_labels_cannot_imitate_others(api, fields):
+    await api.refuse_container("erin", **fields)
+
+
+async def test_labels_of_an_image_give_no_owner_and_imitate_no_task(api):
+    await add_image(api, Labels={STACK_LABEL: "shop", "com.docker.swarm.task": "", "kept": "1"})
+
+    own = api.env.store.get(await api.create("alice", "app", Image="odd"))
+    administrators = api.env.store.get(await api.create("root", "tool", Image="odd"))
+
+    assert (own.stack, own.config.Labels, administrators.stack) == ("web", {"kept": "1"}, "")
+
+
+async def test_volumes_of_an_image_are_judged(api):
+    await add_image(api, Volumes={"/dev": {}})
+
+    assert "security-options" in await api.refuse_container("alice", Image="odd")
+
+
+async def test_older_records_belong_to_the_stack_in_their_own_label(api):
+    await add_image(api, Labels={STACK_LABEL: "web"})
+    await api.create("root", "labelled", Labels={STACK_LABEL: "web"})
+    await api.create("root", "inherited", Image="odd")
+    for record in api.env.store.all():
+        await api.env.store.write(replace(record, owner=None))
+
+    restarted = await NodeApi.boot(api.daemon.machine)
+
+    rows = await restarted.call("alice", "GET /containers/json?all=1")
+    assert [row["Names"] for row in rows] == [["/labelled"]]
+
+
+async def test_volume_must_be_the_scopes_own_or_listed(api):
+    await api.call("bob", "POST /volumes/create", {"Name": "ledger"})
+    for name in ("backups", "assets"):
+        await api.call("root", "POST /volumes/create", {"Name": name})
+
+    for name in ("ledger", "backups"):
+        reason = await api.refuse_container("erin", HostConfig={"Binds": [f"{name}:/data"]})
+        assert f"'use volume' on {name}" in reason
+        assert "shop" not in reason
+    await api.create("alice", "app", HostConfig={"Binds": ["assets:/data"]})
+
+
+@pytest.mark.parametrize("name", ["web_etc", "assets"])
+async def test_existing_volume_with_bind_options_counts_as_a_bind(api, name):
+    body = {"Name": name, "DriverOpts": BIND_OPTIONS, "Labels": {STACK_LABEL: "web"}}
+    await api.call("root", "POST /volumes/create", body)
+
+    assert "host-paths" in await api.refuse_container("alice", HostConfig={"Binds": [f"{name}:/d"]})
+
+
+async def test_volume_that_another_scope_creates_meanwhile_is_refused(api):
+    async with api.env.volumes.store.lock("ledger"):
+        volume = asyncio.create_task(api.call("bob", "POST /volumes/create", {"Name": "ledger"}))
+        refusal = asyncio.create_task(
+            api.refuse_container("alice", HostConfig={"Binds": ["ledger:/d"]})
+        )
+        await settled()
+        assert not refusal.done()
+    await volume
+
+    assert "'use volume' on ledger" in await refusal
+    assert (api.env.store.all(), api.env.volumes.store.references("ledger")) == ([], [])
+
+
+@pytest.mark.parametrize("field", ["NetworkMode", "PidMode", "IpcMode", "VolumesFrom"])
+async def test_referring_to_a_container_needs_its_scope_and_its_entitlements(api, field):
+    def refer_to(name):
+        return {field: [name] if field == "VolumesFrom" else f"container:{name}"}
+
+    await api.run("bob", "db")
+    await api.run("erin", "agent", HostConfig={"Privileged": True})
+    await api.run("erin", "sidecar", HostConfig={"PidMode": "container:agent"})
+    await api.run("alice", "app")
+
+    assert "on db" in await api.refuse_container("erin", HostConfig=refer_to("db"))
+    assert "'use container'" in await api.refuse_container(
+        "carol", "web_x", HostConfig=refer_to("db")
+    )
+    for name in ("agent", "sidecar"):
+        assert "'privileged'" in await api.refuse_container("alice", HostConfig=refer_to(name))
+    await api.create("alice", "debug", HostConfig=refer_to("app"))
+
+
+async def test_volumes_from_a_task_leave_out_its_secrets(api):
+    volume = Mount(Type="volume", Source="web_data", Target="/data")
+    task_id = await create_task(api, volume, files={"/run/secrets/key": HiddenFile("/run/key")})
+
+    backup_id = await api.create("alice", "backup", HostConfig={"VolumesFrom": [task_id]})
+
+    assert [mount.destination for mount in api.env.store.get(backup_id).mounts] == ["/data"]
+
+
+async def test_task_cannot_mount_a_volume_outside_its_scope(api):
+    await api.call("bob", "POST /volumes/create", {"Name": "ledger"})
+    await api.call("root", "POST /volumes/create", {"Name": "backups"})
+
+    for name in ("ledger", "backups"):
+        mount = Mount(Type="volume", Source=name, Target="/data")
+        with pytest.raises(PermissionDenied, match=f"'use volume' on {name}"):
+            await create_task(api, mount)
+        await create_task(api, mount, owner="unscoped")
+
+
+async def test_task_must_repeat_the_bind_options_of_an_existing_volume(api):
+    await api.call("erin", "POST /volumes/create", {"Name": "web_etc", "DriverOpts": BIND_OPTIONS})
+    mount = Mount(Type="volume", Source="web_etc", Target="/data")
+    options = VolumeOptions(DriverConfig=VolumeDriverConfig(Options=BIND_OPTIONS))
+
+    with pytest.raises(PermissionDenied, match="host-paths"):
+        await create_task(api, mount)
+    await create_task(api, replace(mount, VolumeOptions=options))
+
+
+async def test_task_without_networks_gets_the_bridge_of_its_scope(api):
+    record = api.env.store.get(await create_task(api, owner="blog"))
+
+    assert (record.stack, list(record.requested_endpoints)) == ("blog", ["web.bridge"])
