@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 
 from api.types.system import BuildCache
 from engine.builder.cache.core.usage import CacheUsage
@@ -12,6 +13,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.list import list_containers
 from engine.core.containers.container_state import Status
 from engine.core.owners import Stacks
+from engine.images.env import ImagesEnv
 from engine.images.layer_sizes import sum_layer_sizes
 from engine.images.list import list_images
 from engine.system.env import DiskUsage, ObjectCounts, UsageKind, Version
@@ -27,24 +29,17 @@ def create_usage_providers(
 ) -> Mapping[UsageKind, Callable[[Version], Awaitable[DiskUsage]]]:
     """Return, for each object type, a function that computes its disk usage."""
 
-    async def images(version: Version) -> DiskUsage:
-        rows = list_images(env.images, {}, shared_size=True, version=version)
-        return sum_images(rows, *sum_layer_sizes(env.images))
-
     async def containers(version: Version) -> DiskUsage:
         return await measure_containers(env, version)
 
     async def volumes(_: Version) -> DiskUsage:
         return sum_volumes(await volume_usage(env.volumes))
 
-    async def build_cache(_: Version) -> DiskUsage:
-        return sum_build_cache([_to_build_cache(entry) for entry in await build_usage(build)])
-
     return {
-        "image": images,
+        "image": partial(measure_images, env.images),
         "container": containers,
         "volume": volumes,
-        "build-cache": build_cache,
+        "build-cache": lambda _: measure_build_cache(build),
     }
 
 
@@ -68,6 +63,17 @@ def count_objects(env: ContainersEnv, stacks: Stacks = None) -> ObjectCounts:
         stopped=len(statuses) - running - paused,
         images=len(env.images.store.all()),
     )
+
+
+async def measure_images(env: ImagesEnv, version: Version) -> DiskUsage:
+    """Return the disk usage of the images that an environment shows."""
+    rows = list_images(env, {}, shared_size=True, version=version)
+    return sum_images(rows, *sum_layer_sizes(env))
+
+
+async def measure_build_cache(env: BuildEnv) -> DiskUsage:
+    """Return the disk usage of the build caches that an environment covers."""
+    return sum_build_cache([_to_build_cache(entry) for entry in await build_usage(env)])
 
 
 def _to_build_cache(entry: CacheUsage) -> BuildCache:

@@ -195,6 +195,7 @@ async def _create_engine(
     )
     volumes = _create_volumes_env(settings, resources, records, events, clock)
     containers_env = _create_containers_env(resources, records, store, images, volumes, networks)
+    images.store.has_policy = lambda: containers_env.scopes.get_index() is not None
     build_env = create_build_env(containers_env, resources, records)
     system = SystemEnv(
         settings=settings,

@@ -32,6 +32,7 @@ from engine.containers.stop import send_signal, stop
 from engine.containers.wait import wait
 from engine.core.containers.health import HealthStatus, build_probe
 from engine.core.runtime.mount_points import HiddenFile
+from engine.images.env import ImagesEnv
 from engine.images.pull import pull
 from engine.images.refresh import refresh_tag
 from engine.overlay.state import OverlayState
@@ -60,16 +61,18 @@ class EngineExecutor:
         self._pulls: dict[str, asyncio.Task[None]] = {}
         self._start_semaphore = asyncio.Semaphore(_MAX_CONCURRENT_STARTS)
 
-    async def ensure_image(self, reference: str, auth: str) -> None:
+    async def ensure_image(self, reference: str, auth: str, owner: str = "") -> None:
         """Pull the image if it is missing, or if its tag has changed in the registry.
 
         Concurrent tasks share one pull. If the registry fails, the local image with that name is
         used. The image's signature is verified here, where the credentials are known.
         """
-        pull_key = f"{reference} {auth}"
+        admission = self._get_admission()
+        images = self._env.images if admission is None else admission.select_images(owner)
+        pull_key = f"{reference} {auth} {images.access.home if images.access else ''}"
         pull_task = self._pulls.get(pull_key)
         if pull_task is None:
-            pull_task = asyncio.ensure_future(self._pull_or_refresh(reference, auth))
+            pull_task = asyncio.ensure_future(self._pull_or_refresh(images, reference, auth))
             self._pulls[pull_key] = pull_task
             pull_task.add_done_callback(lambda _: self._pulls.pop(pull_key, None))
         try:
@@ -77,7 +80,7 @@ class EngineExecutor:
         except SkepError as error:
             raise NotFound(error.message) from error
         if self._env.trust.is_enabled:
-            image = self._env.images.store.resolve(reference)
+            image = images.store.resolve(reference)
             await self._env.trust.check(reference, image, parse_credentials(auth))
 
     def has_volume(self, name: str) -> bool:
@@ -240,24 +243,24 @@ class EngineExecutor:
 
         return TaskAdmission(self._env, scopes)
 
-    async def _pull_or_refresh(self, reference: str, auth: str) -> None:
+    async def _pull_or_refresh(self, images: ImagesEnv, reference: str, auth: str) -> None:
         try:
-            self._env.images.store.resolve(reference)
+            images.store.resolve(reference)
         except NotFound:
-            await self._pull(reference, auth)
+            await self._pull(images, reference, auth)
             return
         try:
-            await refresh_tag(self._env.images, reference, parse_credentials(auth))
+            await refresh_tag(images, reference, parse_credentials(auth))
         except SkepError as error:
             log.warning("task.image_not_refreshed", image=reference, error=error.message)
 
-    async def _pull(self, reference: str, auth: str) -> None:
+    async def _pull(self, images: ImagesEnv, reference: str, auth: str) -> None:
         parsed_reference = parse_normalized(reference)
         if not parsed_reference.tag and not parsed_reference.digest:
             parsed_reference = parsed_reference.with_tag("latest")
         try:
             await pull(
-                self._env.images,
+                images,
                 str(parsed_reference),
                 parsed_reference.digest or "",
                 "",

@@ -30,8 +30,8 @@ class RunningContainer:
 class Executor(Protocol):
     """Runs one container per task. All calls raise SkepError; NoSuchContainer if it was removed."""
 
-    async def ensure_image(self, reference: str, auth: str) -> None:
-        """Pull the image if it is missing; `auth` has the form of X-Registry-Auth."""
+    async def ensure_image(self, reference: str, auth: str, owner: str = "") -> None:
+        """Pull the image if the stack `owner` lacks it; `auth` has the form of X-Registry-Auth."""
         ...
 
     def has_volume(self, name: str) -> bool:

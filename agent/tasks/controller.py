@@ -101,7 +101,9 @@ class TaskController:
         await label_claimed_volumes(self._env.executor, self._task, container)
 
     async def _create(self, container: TaskContainer) -> None:
-        await self._env.executor.ensure_image(container.request.Image, self._task.RegistryAuth)
+        await self._env.executor.ensure_image(
+            container.request.Image, self._task.RegistryAuth, container.owner
+        )
         check_claimed_volumes(self._env.executor, self._task, container)
         # After the pull, so that credentials do not age during it.
         token_mounts = await self._env.credentials.prepare_token(self._task)

@@ -29,6 +29,8 @@ from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.links import parse_links
 from engine.core.runtime.mount_points import MountRecord, volumes_from_names
+from engine.images.access.views import restrict_to_container, restrict_to_task
+from engine.images.env import ImagesEnv
 from engine.networks.record import NetworkRecord
 
 
@@ -38,6 +40,10 @@ class UserAdmission:
 
     env: ContainersEnv
     rights: Rights
+
+    def select_images(self, stack: str) -> ImagesEnv:
+        """Return the shared images, those of the stack's scope, and the user's own."""
+        return restrict_to_container(self.env.images, self.rights, stack)
 
     def adjust(self, record: ContainerRecord) -> ContainerRecord:
         """Confine the container, and drop what it must not inherit from its image or a task."""
@@ -68,10 +74,14 @@ class UserAdmission:
         for mount in record.mounts:
             if mount.kind == "volume":
                 self._check_volume(stack, mount)
-        for ref, settings in record.requested_endpoints.items():
-            self.check_network(record, _find_network(self.env, ref), settings)
+        self.check_networks(record)
         rights.require_entitlements(stack, list_holdings(self.env, record, scope))
         rights.require_entitlements(stack, list_binding_requirements(host_config, scope))
+
+    def check_networks(self, record: ContainerRecord) -> None:
+        """Check all endpoints of a container or a build's step."""
+        for ref, settings in record.requested_endpoints.items():
+            self.check_network(record, _find_network(self.env, ref), settings)
 
     def check_network(
         self, record: ContainerRecord, network: NetworkRecord | None, settings: EndpointSettings
@@ -119,6 +129,10 @@ class TaskAdmission:
 
     env: ContainersEnv
     scopes: ScopeIndex
+
+    def select_images(self, stack: str) -> ImagesEnv:
+        """Return the shared images, and those of the stack's scope."""
+        return restrict_to_task(self.env.images, self.scopes, stack)
 
     def adjust(self, record: ContainerRecord) -> ContainerRecord:
         """Move a task without networks to its scope's bridge."""

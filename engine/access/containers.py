@@ -104,6 +104,14 @@ class ContainerGuard:
         instance = get_instance(self.env, exec_id)
         self.check_exec(instance.container_id, instance.request)
 
+    def resolve_commit(self, ref: str) -> str:
+        """Check a commit, which copies a container's files and variables; return its id."""
+        record = self.env.store.resolve(ref)
+        self.rights.require("export", "container", record.stack, ref)
+        self.rights.require("reveal", "container", record.stack, ref)
+        self.check_entry(record.id)
+        return record.id
+
     def check_ps_arguments(self, arguments: str) -> None:
         """Check the arguments of `docker top`, which `ps` receives on the host."""
         if arguments not in _PLAIN_PS_ARGUMENTS:

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from api.access.rights import Rights
 from engine.access.volumes import VolumeGuard
-from engine.containers.env import ContainersEnv
+from engine.builder.access.views import restrict_builds
+from engine.builder.env import BuildEnv
+from engine.images.access.views import restrict_images
 from engine.system.env import DiskUsage, SystemEnv, UsageKind, Version
 from engine.system.totals import sum_volumes
-from engine.usages import count_objects, measure_containers
+from engine.usages import count_objects, measure_build_cache, measure_containers, measure_images
 from engine.volumes.usage import usage as measure_volumes
 
 _CLUSTER_EVENT_TYPES: Final = frozenset({"cluster", "trust", "signing-key"})
@@ -23,11 +26,13 @@ def may_watch(rights: Rights, event_type: str, owner: str) -> bool:
         return rights.allows_anywhere("watch", "node")
     if event_type in _CLUSTER_EVENT_TYPES:
         return rights.allows_anywhere("watch", "cluster")
-    return ("watch", event_type) in rights.get_permissions(owner).rights
+    kind = "build" if event_type == "builder" else event_type
+    return ("watch", kind) in rights.get_permissions(owner).rights
 
 
-def restrict_system(system: SystemEnv, env: ContainersEnv, rights: Rights) -> SystemEnv:
+def restrict_system(system: SystemEnv, build: BuildEnv, rights: Rights) -> SystemEnv:
     """Return an environment that counts and measures only the objects that the user may list."""
+    env = replace(build.containers, images=restrict_images(build.images, rights, "list"))
     container_stacks = rights.get_stacks("list", "container")
 
     async def containers(version: Version) -> DiskUsage:
@@ -41,4 +46,10 @@ def restrict_system(system: SystemEnv, env: ContainersEnv, rights: Rights) -> Sy
         "container": containers,
         "volume": volumes,
     }
+    if rights.allows_anywhere("list", "image"):
+        usages["image"] = partial(measure_images, env.images)
+    if rights.allows_anywhere("list", "build"):
+        usages["build-cache"] = lambda _: measure_build_cache(
+            restrict_builds(build, rights, "list")
+        )
     return replace(system, counts=lambda: count_objects(env, container_stacks), usages=usages)

@@ -90,7 +90,7 @@ async def _build(
         plan = await resolve_plan(definition, request.options, base_images, linter)
         options = request.options
         if env.access is not None:
-            options = await env.access.admit(options, plan)
+            options = env.access.admit(options, plan)
         report_lint_warnings(linter, definition, journal)
         warn_unsupported_options(request, definition, journal)
         local_contexts.fetch(plan.local_paths, definition.ignore_patterns)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import secrets
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
@@ -51,6 +52,7 @@ from engine.core.runtime.mount_points import (
     with_hidden_files,
 )
 from engine.core.runtime.oci_spec import check_cwd
+from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image
 from engine.networks.publish import may_publish
@@ -69,6 +71,10 @@ _MAX_NAME_ATTEMPTS = 64
 
 class Admission(Protocol):
     """Applies the access policy to a new container; see `engine.access.admission`."""
+
+    def select_images(self, stack: str) -> ImagesEnv:
+        """Return the images that a container of a stack may use."""
+        ...
 
     def adjust(self, record: ContainerRecord) -> ContainerRecord:
         """Return the record as the policy wants it."""
@@ -107,6 +113,8 @@ async def create(
     Errors:  InvalidArgument, NoSuchImage, NameInUse, UntrustedImage, Internal; NotFound if the
              image exists, but not for the platform: clients then pull it.
     """
+    if admission is not None:
+        env = dataclasses.replace(env, images=admission.select_images(owner or ""))
     container_id = new_id()
     async with AsyncExitStack() as rollback:
         reserved_name = _reserve_name(env, name, container_id)

@@ -21,7 +21,7 @@ def create_image_ref_lister(store: ContainerStore) -> Callable[[], Sequence[Cont
         nonlocal cached, cached_generation
         if cached_generation != store.generation:
             cached = tuple(
-                ContainerImageRef(record.id, image_id, record.state.is_running)
+                ContainerImageRef(record.id, image_id, record.state.is_running, record.stack)
                 for record in store.all()
                 for image_id in _image_ids(record)
             )

@@ -147,13 +147,20 @@ def _get_created_ns(env: ContainersEnv, ref: str, stacks: Stacks) -> int:
 
 
 def _resolve_ancestors(env: ContainersEnv, refs: Iterable[str]) -> set[str]:
-    image_ids = set()
+    image_ids: set[str] = set()
     for ref in refs:
+        image_ids.update(_find_in_any_scope(env, _normalize_image_ref(ref)))
         try:
             image_ids.add(env.images.store.resolve(ref).id)
         except SkepError:
             continue  # an unknown image matches no container
     return image_ids
+
+
+def _find_in_any_scope(env: ContainersEnv, name: str) -> set[str]:
+    """Return the ids of the images that have a normalized name, shared or in some scope."""
+    references = env.images.store.by_reference()
+    return {references[stored] for stored in references if split_namespace(stored)[1] == name}
 
 
 def filter_attributes(env: ContainersEnv, record: ContainerRecord) -> FilterAttributes:

@@ -52,7 +52,7 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
         reclaimed_bytes += sum(sizes.get(item.Deleted, 0) for item in items)
         deleted += items
     await release(env, [], [])  # garbage-collect the blobs of removed indexes
-    env.events.publish("image", "prune", "", {"reclaimed": str(reclaimed_bytes)})
+    env.events.publish("image", "prune", "", {"reclaimed": str(reclaimed_bytes)}, env.event_owner)
     return ImagesPruneReport(deleted or None, reclaimed_bytes)
 
 

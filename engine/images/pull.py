@@ -179,6 +179,7 @@ async def _pull_one(
         "pull",
         reference.familiar,
         {**(record.config.Labels or {}), "name": reference.familiar_name},
+        env.event_owner,
     )
     return record, previous_id != record.id
 

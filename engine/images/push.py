@@ -170,6 +170,7 @@ async def _push_one(
         "push",
         target.reference.familiar,
         {**(image.config.Labels or {}), "name": target.reference.familiar_name},
+        env.event_owner,
     )
     return PushResult(tag, digest, len(document))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import Annotated
 
@@ -17,8 +18,8 @@ from engine.containers.archive import PutArchiveOptions, get_archive, path_stat,
 from engine.containers.changes import changes
 from engine.containers.commit import CommitRequest, commit
 from engine.containers.export import export
-from engine.routes.envs import Containers
-from engine.routes.guards import check_entry
+from engine.routes.envs import Containers, Images
+from engine.routes.guards import check_entry, get_guard
 
 router = APIRouter()
 
@@ -68,12 +69,14 @@ async def container_changes(ref: str, env: Containers) -> Response:
 
 @router.post("/commit", response_model=None)
 async def commit_container(
+    request: Request,
     query: Query,
     env: Containers,
+    images: Images,
     config: Annotated[ContainerConfig, body(ContainerConfig, optional=True)],
 ) -> Response:
     """Create an image from a container. Returns 201 with the image id, or 404."""
-    request = CommitRequest(
+    spec = CommitRequest(
         repository=query.text("repo"),
         tag=query.text("tag"),
         author=query.text("author"),
@@ -82,6 +85,7 @@ async def commit_container(
         apply_changes=partial(apply_changes, changes=query.texts("changes")),
         config=config,
     )
-    return JsonResponse(
-        ExecCreateResponse(Id=await commit(env, query.text("container"), request)), status=201
-    )
+    ref = query.text("container")
+    if guard := get_guard(request):
+        ref, env = guard.resolve_commit(ref), replace(env, images=images)
+    return JsonResponse(ExecCreateResponse(Id=await commit(env, ref, spec)), status=201)

@@ -48,7 +48,9 @@ def restrict_build_env(env: BuildEnv, checked: AccessRequest | None) -> BuildEnv
     """Return the builder that a request or a gRPC call may use. Errors: PermissionDenied."""
     if checked is None or checked.rights is None:
         return env
-    raise NotImplementedError
+    from engine.builder.access.views import restrict_builds  # noqa: PLC0415 - off in most clusters
+
+    return restrict_builds(env, checked.rights, checked.operation.action)
 
 
 async def _get_builds(request: Request) -> BuildEnv:

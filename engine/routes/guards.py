@@ -75,4 +75,4 @@ def restrict_system(request: Request, env: SystemEnv) -> SystemEnv:
         return env
     from engine.access import system
 
-    return system.restrict_system(env, request.app.state.containers_env, rights)
+    return system.restrict_system(env, request.app.state.build_env, rights)

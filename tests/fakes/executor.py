@@ -63,7 +63,7 @@ class FakeExecutor:
         """Add labels to a volume."""
         self.volume_labels.setdefault(name, {}).update(labels)
 
-    async def ensure_image(self, reference: str, auth: str) -> None:
+    async def ensure_image(self, reference: str, auth: str, owner: str = "") -> None:
         """Record the pull, and block on `pulling` if it is set."""
         self.pulls.append((reference, auth))
         if self.pulling is not None:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Protocol
 
-from api.access.rights import Requirement, Rights
+from api.access.rights import Requirement
 from api.errors import PermissionDenied
+from engine.access.containers import ContainerGuard
 from engine.builder.access.core.requirements import (
     REMOTE_SOURCE,
     list_option_requirements,
@@ -15,16 +15,7 @@ from engine.builder.access.core.requirements import (
 )
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import BuildPlan
-
-
-class NodeGuard(Protocol):
-    """The checks of a node that builds share with containers."""
-
-    def check_node(self, stack: str, purpose: str) -> None:
-        """Refuse a stack whose scope may not use this node. Errors: PermissionDenied."""
-
-    async def select_network(self, stack: str, name: str) -> str:
-        """Return the network that a stack gets for a name. Errors: PermissionDenied, NotFound."""
+from engine.containers.record import ContainerRecord
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,9 +26,8 @@ class BuildAccess:
     is admitted if one of these scopes allows all of it.
     """
 
-    rights: Rights
+    guard: ContainerGuard
     stacks: Sequence[str]
-    guard: NodeGuard
 
     def check_options(self, options: BuildOptions) -> None:
         """Refuse a build before it reads anything. Errors: PermissionDenied."""
@@ -49,27 +39,26 @@ class BuildAccess:
 
     def check_push(self) -> None:
         """Refuse to push the result. Errors: PermissionDenied."""
-        if not any(self.rights.allows("export", "image", stack) for stack in self.stacks):
-            self.rights.require("export", "image", self.stacks[0])
+        if not any(self.guard.rights.allows("export", "image", stack) for stack in self.stacks):
+            self.guard.rights.require("export", "image", self.stacks[0])
 
-    async def admit(self, options: BuildOptions, plan: BuildPlan) -> BuildOptions:
-        """Return the options with which a plan runs. Errors: PermissionDenied, NotFound."""
-        stack = self._choose_stack(
-            [*list_option_requirements(options), *list_plan_requirements(plan)]
-        )
-        if options.network in {"host", "none"}:
-            return options
-        network = await self.guard.select_network(stack, options.network)
-        if options.network:
-            return replace(options, network=network)
-        return replace(options, default_network=network)
+    def admit(self, options: BuildOptions, plan: BuildPlan) -> BuildOptions:
+        """Return the options with the stack that owns the steps. Errors: PermissionDenied."""
+        requirements = [*list_option_requirements(options), *list_plan_requirements(plan)]
+        return replace(options, owner=self._choose_stack(requirements))
+
+    def confine(self, container: ContainerRecord) -> ContainerRecord:
+        """Put a step on its scope's networks, like a container. Errors: PermissionDenied."""
+        container = self.guard.admission.adjust(container)
+        self.guard.admission.check_networks(container)
+        return container
 
     def _choose_stack(self, requirements: Sequence[Requirement]) -> str:
         refusals = []
         for stack in self.stacks:
             try:
                 self.guard.check_node(stack, "builds")
-                self.rights.require_entitlements(stack, requirements)
+                self.guard.rights.require_entitlements(stack, requirements)
             except PermissionDenied as refusal:
                 refusals.append(refusal)
             else:

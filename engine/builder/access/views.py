@@ -6,12 +6,13 @@ from dataclasses import replace
 
 from api.access.operation import Action
 from api.access.rights import MissingRight, Rights
-from engine.builder.access.limits import BuildAccess, NodeGuard
+from engine.access.containers import ContainerGuard
+from engine.builder.access.limits import BuildAccess
 from engine.builder.env import BuildEnv
 from engine.images.access.views import get_home, list_scopes, restrict_to_scopes
 
 
-def restrict_builds(env: BuildEnv, rights: Rights, verb: Action, guard: NodeGuard) -> BuildEnv:
+def restrict_builds(env: BuildEnv, rights: Rights, verb: Action) -> BuildEnv:
     """Return the environment for an operation on builds. Errors: MissingRight.
 
     All operations of a user work on one cache and history: that of the scopes in which the user
@@ -33,5 +34,5 @@ def restrict_builds(env: BuildEnv, rights: Rights, verb: Action, guard: NodeGuar
     return replace(
         env.partitions.ensure(get_home(scope_names)),
         images=restrict_to_scopes(env.images, rights, scope_names),
-        access=BuildAccess(rights, stacks, guard),
+        access=BuildAccess(ContainerGuard(env.containers, rights), stacks),
     )

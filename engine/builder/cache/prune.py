@@ -31,7 +31,7 @@ async def prune(env: BuildEnv, rule: PruneRule) -> list[CacheUsage]:
     check_filters(rule.filters)
     pruned = [entry for cache_env in list_caches(env) for entry in await _prune(cache_env, rule)]
     reclaimed = str(sum_reclaimed_bytes(pruned))
-    env.events.publish("builder", "prune", "", {"reclaimed": reclaimed})
+    env.events.publish("builder", "prune", "", {"reclaimed": reclaimed}, env.images.event_owner)
     return pruned
 
 

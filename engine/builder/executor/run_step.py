@@ -60,6 +60,8 @@ async def run_command(
     container = create_container_record(
         containers, snapshot_id, command, executor.host_config, executor.options
     )
+    if executor.env.access is not None:
+        container = executor.env.access.confine(container)
     async with AsyncExitStack() as cleanup:
         run_mounts = await prepare_mounts(
             executor, snapshot_id, command.mounts, results, cleanup, no_cache=no_cache

@@ -103,7 +103,7 @@ def create_container_record(
     return ContainerRecord(
         id=container_id, name="", created_ns=0, image_id="", image_ref="", chain_ids=[],
         config=config, host_config=host_config, path=path, args=args, state=LifecycleState(),
-        requested_endpoints=endpoints, runtime=host_config.Runtime,
+        requested_endpoints=endpoints, runtime=host_config.Runtime, owner=options.owner,
     )  # fmt: skip
 
 
@@ -142,4 +142,4 @@ def _resolve_network_mode(env: ContainersEnv, network: str, options: BuildOption
     is_allowed = options.allow_host_network and env.settings.current.builder.allows_host_network
     if network == "host" and not is_allowed:
         raise Forbidden("network.host is not allowed")
-    return options.default_network if network in {"", "default"} else network
+    return "bridge" if network in {"", "default"} else network

@@ -76,7 +76,7 @@ class BuildOptions:
         name. A value is `local:NAME`, `docker-image://REF`, `input:KEY` or a URL.
     add_hosts: extra /etc/hosts entries, as (name, address).
     network: "" for the default, "none", "host", or the name of a network.
-    default_network: set by the daemon, since each scope has its own. It is not part of cache keys.
+    owner: the stack of a restricted user's steps, which the daemon chooses.
     sbom_generator: the SBOM scanner image, or "" for no SBOM.
     export_stages: also create an image for each stage before the target.
     """
@@ -90,7 +90,7 @@ class BuildOptions:
     named_contexts: Mapping[str, str] = field(default_factory=dict)
     add_hosts: tuple[tuple[str, str], ...] = ()
     network: str = ""
-    default_network: str = "bridge"
+    owner: str = ""
     allow_insecure: bool = False
     allow_host_network: bool = False
     hostname: str = ""

@@ -11,6 +11,7 @@ import msgspec
 
 from api.access.fields.mounts import check_host_paths
 from api.access.identity import ANONYMOUS_USER, CERTIFICATE_PREFIX, UNIX_PREFIX
+from api.access.repositories import check_pattern
 from api.access.review import check_choice
 from api.access.roles import ALL, BUILT_IN_ROLES, KINDS, VERBS
 from api.access.scopes import MAX_STACK_NAME_LENGTH
@@ -97,6 +98,8 @@ def _check_names(noun: str, names: Iterable[str]) -> None:
 
 
 def _check_scope(scope: AccessScope) -> None:
+    for pattern in scope.Images:
+        check_pattern(pattern)
     for name in (*scope.Networks, *scope.Secrets, *scope.Configs, *scope.Volumes):
         if not name or ALL in name or not name.isprintable():
             raise InvalidArgument(f"{name[:80]!r} is not the exact name of an object")

@@ -41,9 +41,9 @@ class LanRegistry:
 
 
 @contextmanager
-def run_lan_registry(hosts):
+def run_lan_registry(hosts, auth="", authorization=""):
     """Run a registry, and reload the hosts' daemons with it among their insecure registries."""
-    with run_registry() as local:
+    with run_registry(auth, authorization) as local:
         registry = LanRegistry(local, hosts[0].network)
         try:
             registry.start()

@@ -16,6 +16,8 @@ _HARMLESS_MOUNTS: Final = frozenset({"bind", "cache", "tmpfs", "secret", "ssh"})
 
 
 def _list_network_requirements(network: str, field: str) -> list[Requirement]:
+    if network.startswith("container:"):
+        return [Requirement(f"{field}=container", None)]
     return require_if(network == "host", f"{field}=host", Entitlement.HOST_NAMESPACES)
 
 
@@ -43,7 +45,7 @@ OPTION_RULES: Final[Mapping[str, FieldRule]] = {
         ),
         HARMLESS,
     ),
-    "default_network": None,
+    "owner": None,
     "network": lambda network, _: _list_network_requirements(network, "--network"),
     "limits": lambda limits, _: apply_rules(limits, LIMIT_RULES),
 }  # fmt: skip
