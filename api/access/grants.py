@@ -62,12 +62,12 @@ class GrantIndex:
     def _compute_service_rights(self, user: str, role: str, scope: str) -> Rights:
         """Return the rights of a limited socket. Without a policy, each stack is a scope."""
         stack = scope.removeprefix(STACK_SCOPE_PREFIX)
-        if stack and stack != scope:
-            if self.policy is NO_POLICY:
-                index = GrantIndex(AccessPolicy(Scopes=[AccessScope(Name=scope, Stacks=[stack])]))
-            else:
-                index = self
-            own_scope = index.scopes.by_stack.get(stack)
-            grants = [Grant(Role=role, Scope=own_scope.Name)] if own_scope else []
-            return index.sum_grants(user, grants)
-        return self.sum_grants(user, [Grant(Role=role, Scope=scope)])
+        if stack in ("", scope):
+            return self.sum_grants(user, [Grant(Role=role, Scope=scope)])
+        index = self
+        if self.policy is NO_POLICY:
+            # The prefix keeps a stack's name from reading as `*`; image names contain the result.
+            implied = AccessScope(Name=f"stack-{stack}", Stacks=[stack])
+            index = GrantIndex(AccessPolicy(Scopes=[implied]))
+        own = index.scopes.by_stack.get(stack)
+        return index.sum_grants(user, [Grant(Role=role, Scope=own.Name)] if own else [])

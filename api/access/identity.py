@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from msgspec import Struct
 
-from api.access.principal import Principal, PrincipalKind
+from api.access.principal import SERVICE_PREFIX, Principal, PrincipalKind
 from api.errors import Unauthenticated
 from api.types.access import CredentialKind
 
@@ -15,7 +15,6 @@ if TYPE_CHECKING:
 
 UNIX_PREFIX: Final = "unix:"
 CERTIFICATE_PREFIX: Final = "cert:"
-SERVICE_PREFIX: Final = "service:"
 ANONYMOUS_USER: Final = "anonymous"
 
 _CREDENTIAL_KINDS: Final = {

@@ -11,6 +11,7 @@ from urllib.parse import quote, unquote
 import msgspec
 from msgspec import Struct
 
+SERVICE_PREFIX: Final = "service:"
 STACK_SCOPE_PREFIX: Final = "stack:"
 """A limited socket's scope `stack:NAME` is whichever scope has that stack."""
 
@@ -62,7 +63,8 @@ class Principal(Struct, frozen=True, omit_defaults=True):
     @property
     def author(self) -> str:
         """The name for histories, with "?" in place of any character but printable ASCII."""
-        return _UNPRINTABLE.sub("?", self.name).strip()
+        prefix = SERVICE_PREFIX if self.kind is PrincipalKind.SERVICE else ""
+        return prefix + _UNPRINTABLE.sub("?", self.name).strip()
 
 
 SYSTEM: Final = Principal(PrincipalKind.SYSTEM)

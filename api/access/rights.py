@@ -185,4 +185,5 @@ class Rights:
         if missing := self._roles.get(grant.Role, self._roles[ADMIN]) - held.rights:
             if grant.Role not in self._roles:
                 raise PermissionDenied(f"{field} names the role {grant.Role}, which does not exist")
-            raise MissingRight(self.user, *min(missing), f"in {where}, which {field} needs")
+            purpose = f"which {field} needs for the role {grant.Role}"
+            raise MissingRight(self.user, *min(missing), f"in {where}, {purpose}")

@@ -187,10 +187,10 @@ def test_socket_serves_a_remapped_user_across_a_crash_of_the_daemon(swarm: Clust
 
 def test_deployer_cannot_grant_more_than_they_have(swarm: Cluster) -> None:
     leader = swarm[0]
-    reader = AccessRole(Name="reader", Rules=[RoleRule(Verbs=["list"], Kinds=["service"])])
+    rule = RoleRule(Verbs=["list", "watch"], Kinds=["service", "system"])
     policy = AccessPolicy(
         Scopes=[AccessScope(Name="shop", Managers=True)],
-        Roles=[reader],
+        Roles=[AccessRole(Name="reader", Rules=[rule])],
         Grants=[Grant(User="alice", Role="deployer", Scope="shop")],
     )
     apply_policy(leader, policy)
@@ -216,7 +216,10 @@ def test_deployer_cannot_grant_more_than_they_have(swarm: Cluster) -> None:
     alice.docker("exec", own["ContainerID"], "true")
     assert list_services(find_socket(own)) == {"shop_wide", "shop_own"}
 
-    apply_policy(leader, replace(policy, Roles=[]))
+    with send_request(find_socket(own), "GET", "/events") as events:
+        apply_policy(leader, replace(policy, Roles=[]))
+        with pytest.raises(IncompleteRead):
+            events.read()
 
     assert "lacks the right 'list service'" in call(find_socket(own), "GET", "/services")
     problems = leader.get("/cluster/overview")["Problems"]

@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from api.access.identity import CERTIFICATE_PREFIX, SERVICE_PREFIX, UNIX_PREFIX
+from api.access.identity import CERTIFICATE_PREFIX, UNIX_PREFIX
+from api.access.principal import SERVICE_PREFIX
 from api.errors import InvalidArgument
 from api.label_values import parse_duration
 from api.oidc import is_loopback_redirect, is_secure_url

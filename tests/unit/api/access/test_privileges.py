@@ -9,6 +9,7 @@ import pytest
 
 from api import host_labels
 from api.access.grants import NO_POLICY, GrantIndex
+from api.access.principal import Principal, PrincipalKind
 from api.access.privileges import list_label_requirements, list_socket_requirements
 from api.errors import PermissionDenied
 from api.labels import LABELS
@@ -106,6 +107,7 @@ def test_entering_a_task_needs_the_rights_of_its_socket() -> None:
         (AccessPolicy(), "viewer", "stack:web", set()),
         (NO_POLICY, "viewer", "stack:web", {"web"}),
         (NO_POLICY, "viewer", "stack:", set()),
+        (NO_POLICY, "viewer", "stack:*", {"*"}),
         (NO_POLICY, "viewer", "*", None),
     ],
 )
@@ -115,3 +117,7 @@ def test_socket_sees_the_stacks_of_its_scope(
     rights = GrantIndex(policy).get_service_rights("service:x", role, scope)
 
     assert rights.get_stacks("list", "service") == expected
+
+
+def test_service_cannot_pass_for_a_user_in_histories() -> None:
+    assert Principal(PrincipalKind.SERVICE, "alice").author == "service:alice"
