@@ -32,6 +32,7 @@ from api.http.enforcer import PolicyEnforcer
 from api.http.listeners import Listener, listen, socket_paths
 from api.http.server import ApiServer
 from api.http.server_tls import ServerTls
+from api.plugins.authorization.gate import PluginGate
 from engine.settings import LiveSettings, Settings
 from engine.system.env import SystemEnv
 from engine.system.reload import publish_reload
@@ -117,13 +118,18 @@ async def _serve(
     swarm_wiring.install_networks(swarm, app, engine)
     engine.install(app)
     swarm_env = swarm_wiring.install(swarm, app, engine)
+    app.add_forwarder(  # the last one runs first
+        lambda inner: PluginGate(
+            inner, lambda: live_settings.current.authorization_plugins, app.access, swarm.access
+        )
+    )
     await resume(swarm_env)
     if not swarm.membership.status.in_swarm:  # an operator may have removed the swarm's directory
         await engine.containers.trust.set_swarm_policy(b"")
         await swarm.access.set_enabled(is_enabled=False)
     app.prepare()
     headers = build_default_headers(installed_version())
-    server = ApiServer(app, listeners, headers, swarm_wiring.create_shortcut(swarm))
+    server = ApiServer(app, listeners, headers, swarm_wiring.create_shortcut(swarm, live_settings))
     metrics_server = swarm_wiring.create_metrics_server(
         swarm, engine, metrics_listeners, app.access
     )

@@ -42,6 +42,7 @@ from api.http.server import ApiServer
 from api.types.nodes import NodeDescription
 from engine.images.distribution import inspect_distribution
 from engine.ports.cluster import NoCluster
+from engine.settings import LiveSettings
 from engine.system.info import info
 from engine.wiring import Engine
 from process.clock import SystemClock
@@ -78,11 +79,17 @@ def prepare(config: DaemonConfig) -> SwarmWiring:
     return SwarmWiring(config, SwarmMembership(), socket, ManagerHttp(socket), AccessReplica())
 
 
-def create_shortcut(swarm: SwarmWiring) -> ManagerShortcut:
-    """Return the fast path that forwards simple swarm requests to the manager as raw bytes."""
+def create_shortcut(swarm: SwarmWiring, settings: LiveSettings) -> ManagerShortcut:
+    """Return the fast path that forwards simple swarm requests to the manager as raw bytes.
+
+    It would bypass authorization plugins, so it is off while there are any.
+    """
     return ManagerShortcut(
         swarm.manager,
-        lambda: get_manager_unavailable_error(swarm.membership.status) is None,
+        lambda: (
+            not settings.current.authorization_plugins
+            and get_manager_unavailable_error(swarm.membership.status) is None
+        ),
     )
 
 

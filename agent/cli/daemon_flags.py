@@ -24,6 +24,7 @@ _REPEATABLE_FLAGS = {
     "dns-opts": ("dns-opt", "OPTION"),
     "dns-search": ("dns-search", "DOMAIN"),
     "log-opts": ("log-opt", "KEY=VALUE"),
+    "authorization-plugins": ("authorization-plugin", "NAME"),
     "audit-log-opts": ("audit-log-opt", "KEY=VALUE"),
     "default-address-pools": ("default-address-pool", "base=CIDR,size=N"),
     "default-network-opts": ("default-network-opt", "DRIVER=KEY=VALUE"),

@@ -70,6 +70,7 @@ HELP: Mapping[str, str] = {
     "no-proxy": "registries to reach without a proxy, separated by commas",
     "log-driver": "log driver of containers: json-file, local, none, journald, syslog, ...",
     "log-opts": "option of the log driver",
+    "authorization-plugins": "plugin that must allow each request",
     "audit-log-driver": "also send the audit log to fluentd, gelf, journald or syslog",
     "audit-log-opts": "option of the audit log's driver",
     "insecure-registries": "registry that may lack a valid certificate, or TLS",

@@ -51,12 +51,6 @@ UNSUPPORTED_KEYS: Mapping[str, UnsupportedKey] = {
         is_boolean=True,
     ),
     "allow-nondistributable-artifacts": UnsupportedKey("all layers are pushed", is_list=True),
-    "authorization-plugins": UnsupportedKey(
-        accepted_values=(),
-        rejection_reason="there are no plugins, and requests would pass unchecked",
-        flag="authorization-plugin",
-        is_list=True,
-    ),
     "bridge-accept-fwmark": UnsupportedKey(
         accepted_values=("",),
         rejection_reason="packets with this mark would be dropped",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from contextlib import suppress
+from functools import partial
 from typing import Annotated
 
 from fastapi import APIRouter, Depends, Request
@@ -21,7 +22,7 @@ from agent.swarm.networks import (
 from api.errors import NotFound
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.openapi import describe
-from api.http.principals import get_principal
+from api.http.principals import delegate_record, get_annotations, get_principal
 from api.http.query import Form, Query
 from api.types.networks import Network, NetworkCreateRequest
 from api.versions import get_api_version
@@ -66,7 +67,7 @@ async def create_network(
     """Create a network of the node or, on a manager, of the cluster."""
     if get_api_version(request) < _ENABLE_IPV4_SINCE:
         spec = replace(spec, EnableIPv4=None)
-    return JsonResponse(await create_node_network(env, spec), status=201)
+    return JsonResponse(await create_node_network(_share_audit(env, request), spec), status=201)
 
 
 @router.post("/networks/prune")
@@ -92,10 +93,21 @@ async def get_network(ref: str, env: Networks, query: Query, request: Request) -
 
 
 @router.delete("/networks/{ref:path}")
-async def remove_network(ref: str, env: Networks) -> EmptyResponse:
+async def remove_network(ref: str, env: Networks, request: Request) -> EmptyResponse:
     """Remove a network; respond with 403 if it is predefined or in use."""
-    await remove_node_network(env, ref)
+    await remove_node_network(_share_audit(env, request), ref)
     return EmptyResponse()
+
+
+def _share_audit(env: NodeNetworksEnv, request: Request) -> NodeNetworksEnv:
+    """Let the manager record a change of a swarm's network, since only it knows the owner."""
+    if get_annotations(request.scope) is None:
+        return env
+    return dataclasses.replace(
+        env,
+        principal=get_principal(request.scope),
+        on_forwarded=partial(delegate_record, request.scope),
+    )
 
 
 async def _with_containers(env: NodeNetworksEnv, network: Network) -> Network:

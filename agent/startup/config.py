@@ -35,6 +35,7 @@ LOG_LEVELS = ("debug", "info", "warn", "error", "fatal")
 
 # The settings that a reload changes; all others need a restart.
 RELOADABLE = (
+    "authorization_plugins",
     "allow_service_privileges",
     "builder",
     "debug",

@@ -16,6 +16,7 @@ from agent.startup.builder_options import to_builder_settings
 from agent.startup.options import DaemonOptions
 from api.errors import InvalidArgument, SkepError
 from api.host_labels import Privilege
+from api.plugins.names import PLUGIN_NAME
 from api.types.containers import LogConfig
 from api.types.trust import TrustPolicy
 from engine.core.logs.log_drivers import REMOTE_DRIVERS
@@ -238,6 +239,15 @@ def _check_audit_log(settings: Settings) -> None:
         raise InvalidConfiguration(f"audit-log-opts: {error.message}") from error
 
 
+def _check_authorization_plugins(settings: Settings) -> None:
+    for name in settings.authorization_plugins:
+        if not PLUGIN_NAME.fullmatch(name):
+            raise InvalidConfiguration(
+                f"authorization-plugins: {name!r} is not the name of a plugin's socket or spec "
+                "file; plugins of `docker plugin install` are not supported"
+            )
+
+
 _CHECKS = (
     _check_names,
     _check_runtime,
@@ -248,6 +258,7 @@ _CHECKS = (
     _check_userns_remap,
     _check_logs,
     _check_audit_log,
+    _check_authorization_plugins,
 )
 
 

@@ -105,6 +105,7 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     proxies: ProxyOptions | UnsetType = UNSET
     log_driver: str | UnsetType = UNSET
     log_opts: dict[str, str] | UnsetType = UNSET
+    authorization_plugins: list[str] | UnsetType = UNSET
     audit_log_driver: str | UnsetType = UNSET
     audit_log_opts: dict[str, str] | UnsetType = UNSET
     insecure_registries: list[str] | UnsetType = UNSET

@@ -73,7 +73,8 @@ class NodeNetworksEnv:
     """The dependencies of network operations: the engine, and the local manager's API.
 
     `status` is reliable only after `wait_for_status` returns. For a restricted user, `guard` checks
-    the node's networks, and the manager checks the cluster's for `principal`.
+    the node's networks, and the manager checks the cluster's for `principal`. `on_forwarded` is
+    called when the manager has responded to a change.
     """
 
     engine: NetworksEnv
@@ -83,6 +84,7 @@ class NodeNetworksEnv:
     manager: LocalManagerClient
     guard: NetworkGuard | None = None
     principal: Principal | None = None
+    on_forwarded: Callable[[], None] | None = None
 
 
 async def list_node_networks(env: NodeNetworksEnv, filters: Filters) -> list[Network]:
@@ -261,6 +263,8 @@ async def _call_manager(
         headers += [(b"content-type", b"application/json"), (b"content-length", b"%d" % len(body))]
     target = f"/v{format_version(CURRENT)}{path}".encode()
     response = await fetch(env.manager, ManagerRequest(method.encode(), target, headers, body))
+    if method != "GET" and env.on_forwarded is not None:
+        env.on_forwarded()
     if response.status >= _FIRST_ERROR_STATUS:
         raise ManagerHttpError(response.status, _parse_error_message(response.body))
     return (

@@ -20,6 +20,7 @@ class TunnelConnection:
     """
 
     wants_upgrade = True
+    peer_certificate = b""
     peer_process = ""
 
     def __init__(self, stream: TunnelStream, request: RequestHead) -> None:

@@ -12,6 +12,7 @@ from api.access.failures import FailureLimiter
 from api.access.operation import Reach
 from api.access.principal import Principal, PrincipalKind
 from api.access.table import find_operation
+from api.errors import TooManyFailures
 from api.http.principals import get_principal
 
 _UNVERIFIED_BY_LISTENER: Final = frozenset(
@@ -50,6 +51,10 @@ class AuthenticationGate:
             return
         if principal.kind is PrincipalKind.TOKEN:
             reason = "the token is revoked, expired or unknown"
-            self._failures.count_failure(principal.address, reason, time.monotonic())
+            try:
+                self._failures.count_failure(principal.address, reason, time.monotonic())
+            except TooManyFailures as error:
+                await self._access.record_refusal(principal, method, path, error)
+                raise
         async with self._access.check(principal, method, path):
             pass  # the check raises the refusal, and records it

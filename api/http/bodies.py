@@ -15,7 +15,7 @@ from fastapi import Depends
 from fastapi.dependencies.models import Dependant
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
-from starlette.types import Receive, Scope, Send
+from starlette.types import Message, Receive, Scope, Send
 
 from api.errors import InvalidArgument, SkepError
 from api.go_json import build_normalizer
@@ -152,8 +152,27 @@ async def read_body(request: Request, limit_bytes: int = JSON_LIMIT_BYTES) -> by
     return b"".join(chunks)
 
 
+def replay_body(body: bytes, receive: Receive) -> Receive:
+    """Return a `receive` that yields the already read body first, then delegates to `receive`."""
+    is_body_sent = False
+
+    async def replayed() -> Message:
+        nonlocal is_body_sent
+        if is_body_sent:
+            return await receive()
+        is_body_sent = True
+        return {"type": "http.request", "body": body, "more_body": False}
+
+    return replayed
+
+
+def is_json_type(media_type: str) -> bool:
+    """Return whether a Content-Type is that of JSON."""
+    return _JSON_TYPE.fullmatch(media_type) is not None
+
+
 def _check_content_type(media_type: str) -> None:
-    if not _JSON_TYPE.fullmatch(media_type):
+    if not is_json_type(media_type):
         raise InvalidArgument(
             f"unsupported Content-Type header ({media_type[:128]}): must be 'application/json'"
         )

@@ -57,6 +57,11 @@ class Connection(Protocol):
         ...
 
     @property
+    def peer_certificate(self) -> bytes:
+        """The certificate that the peer has presented, in DER; b"" if there is none."""
+        ...
+
+    @property
     def peer_process(self) -> str:
         """The name of the peer's process; "" unless it runs on this machine."""
         ...

@@ -178,6 +178,12 @@ class HijackProtocol(HttpToolsProtocol):
         """The connection's peer."""
         return self._fixed_principal or identify_peer(self.transport)
 
+    @property
+    def peer_certificate(self) -> bytes:
+        """The certificate that the peer has presented, in DER; b"" if there is none."""
+        tls = self.transport.get_extra_info("ssl_object")
+        return (tls and tls.getpeercert(binary_form=True)) or b""
+
     @cached_property
     def peer_process(self) -> str:
         """The name of the peer's process; "" unless it runs on this machine."""

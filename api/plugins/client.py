@@ -64,6 +64,7 @@ class PluginClient:
         capability: str,
         directories: PluginDirectories,
         timeout_s: float = _TIMEOUT_S,
+        max_concurrent_calls: int = _MAX_CONCURRENT_CALLS,
     ) -> None:
         self._name = name
         self._capability = capability
@@ -71,7 +72,7 @@ class PluginClient:
         self._timeout_s = timeout_s
         self._endpoint: _Endpoint | None = None
         self._activation_lock = asyncio.Lock()
-        self._call_slots = asyncio.Semaphore(_MAX_CONCURRENT_CALLS)
+        self._call_slots = asyncio.Semaphore(max_concurrent_calls)
 
     async def call(self, method: str, request: Struct, decode: Callable[[bytes], T]) -> T:
         """Call a method, such as `SecretProvider.GetSecret`, and decode its response.

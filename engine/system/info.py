@@ -116,7 +116,7 @@ async def info(env: SystemEnv) -> SystemInfo:
             ["Supports d_type", "true"],
             ["userxattr", "false"],
         ],
-        Plugins=_PLUGINS,
+        Plugins=replace(_PLUGINS, Authorization=list(settings.authorization_plugins) or None),
         MemoryLimit=host.limits.memory,
         SwapLimit=host.limits.swap,
         CpuCfsPeriod=host.limits.cpu_quota,

@@ -9,7 +9,7 @@ from typing import Any, Final
 from starlette.requests import Request
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from api.http.bodies import build_json_decoder, read_body
+from api.http.bodies import build_json_decoder, read_body, replay_body
 from api.types.configs import ConfigSpec
 from api.types.contents import ContentVersion
 from api.types.secrets import SecretSpec
@@ -18,7 +18,7 @@ from api.types.swarm import SwarmSpec
 from manager.core.features import FEATURES, FeatureUnavailable, WriteRequest, find_missing_feature
 from manager.core.store.query import View
 from manager.ports.leadership import Leadership
-from manager.routes.leader_proxy import READ_METHODS, replay_body
+from manager.routes.leader_proxy import READ_METHODS
 from manager.store.replicated_store import ReplicatedStore
 
 _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {

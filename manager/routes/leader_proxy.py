@@ -8,13 +8,13 @@ from contextlib import suppress
 from http import HTTPStatus
 
 from starlette.requests import Request
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from api.access.control import PageNotFound
 from api.access.operation import Operation, Server
 from api.access.table import find_operation
 from api.errors import Conflict, NotFound, SkepError, Unavailable
-from api.http.bodies import read_body
+from api.http.bodies import read_body, replay_body
 from api.http.principals import get_principal
 from api.swarm_errors import NoLeader
 from api.versions import format_version
@@ -242,20 +242,6 @@ def _to_api_request(scope: Scope, body: bytes) -> ApiRequest:
         body=body,
         principal=get_principal(scope),
     )
-
-
-def replay_body(body: bytes, receive: Receive) -> Receive:
-    """Return a `receive` that yields the already read body first, then delegates to `receive`."""
-    is_body_sent = False
-
-    async def replayed() -> Message:
-        nonlocal is_body_sent
-        if is_body_sent:
-            return await receive()
-        is_body_sent = True
-        return {"type": "http.request", "body": body, "more_body": False}
-
-    return replayed
 
 
 async def _send_response(send: Send, response: ApiResponse) -> None:

@@ -10,8 +10,12 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import parse_qs
 
+import msgspec
+from msgspec import Struct
+
 from api.access.operation import Operation
 from api.access.request import Detail, Exchange
+from api.ids import short_id
 from api.types.containers import ContainerCreateRequest
 from api.types.exec import ExecCreateRequest
 from api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
@@ -23,7 +27,14 @@ Details = dict[str, Detail]
 
 _PROJECT_LABEL: Final = "com.docker.compose.project"
 _DRY_RUNS: Final = frozenset({"StackPlan", "SecretPlan", "ConfigPlan"})
-_LAST_SEGMENT_KEYS: Final = {"RolloutControl": "command", "RevisionRollback": "revision"}
+_SUMMARIZED: Final = frozenset(
+    {
+        *("ContainerPrune", "NetworkPrune", "VolumePrune", "StackDeploy", "StackRollback"),
+        *("SecretRotate", "SecretRollback", "ConfigRotate", "ConfigRollback"),
+    }
+)
+"""The operations whose response tells their effect."""
+_LAST_SEGMENT_KEYS: Final = {"RolloutControl": "command", "RevisionRollback": "to"}
 _NAME_PARAMETERS: Final = {
     "ContainerCreate": ("name",),
     "ImageCreate": ("fromImage", "repo"),
@@ -49,13 +60,25 @@ _PARAMETERS: Final[Mapping[str, tuple[str, ...]]] = {
 }
 
 
+class _Effect(Struct):
+    """The fields of a response that tell its effect."""
+
+    Revision: int = 0
+    Version: int = 0
+    ContainersDeleted: list[str] | None = None
+    NetworksDeleted: list[str] | None = None
+    VolumesDeleted: list[str] | None = None
+
+
 def list_details(operation: Operation, exchange: Exchange) -> Details:
-    """Return the details in a request's path, parameters and decoded body."""
+    """Return the details in a request's path, parameters, decoded body and response."""
     details: Details = {**_pick_parameters(exchange, _PARAMETERS.get(operation.name, ()))}
     if key := _LAST_SEGMENT_KEYS.get(operation.name):
         details[key] = exchange.path.rpartition("/")[2]
     if operation.name in _DRY_RUNS:
         details["dry_run"] = True
+    if operation.name in _SUMMARIZED:
+        details |= _summarize_response(exchange.response)
     if details.get("rollback") == "previous":  # the server ignores the spec of a rollback
         return details
     return details | _describe_body(exchange.body)
@@ -87,6 +110,16 @@ def _pick_parameters(exchange: Exchange, names: tuple[str, ...]) -> dict[str, st
     return {name: ",".join(values[name]) for name in names if name in values}
 
 
+def _summarize_response(response: bytes) -> Details:
+    try:
+        effect = msgspec.json.decode(response, type=_Effect)
+    except msgspec.MsgspecError:  # the request has failed
+        return {}
+    containers = [short_id(container_id) for container_id in effect.ContainersDeleted or ()]
+    removed = containers or effect.NetworksDeleted or effect.VolumesDeleted or []
+    return _drop_empty({"revision": effect.Revision, "version": effect.Version, "removed": removed})
+
+
 def _describe_body(body: object) -> Details:
     details: Details = {}
     match body:
@@ -99,7 +132,7 @@ def _describe_body(body: object) -> Details:
             images = dict.fromkeys(filter(None, map(_get_image, body.Spec.Services)))
             details = {"images": list(images), "prune": body.Prune}
         case StackRollbackRequest():
-            details = {"revision": body.Revision}
+            details = {"to": body.Revision}
         case NodeSpec():
             details = {"role": body.Role, "availability": body.Availability}
         case NetworkConnectRequest() | NetworkDisconnectRequest():

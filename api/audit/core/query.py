@@ -41,7 +41,7 @@ class AuditQuery(Struct, frozen=True, kw_only=True):
             return False
         return all(
             getattr(record, FILTER_FIELDS[name]) in values
-            or (name == "object" and _has_id(record, values))
+            or (name == "object" and any(_is_alias(record, value) for value in values))
             for name, values in self.filters.items()
         )
 
@@ -62,8 +62,8 @@ def merge_pages(pages: Iterable[AuditPage], limit: int) -> AuditPage:
     return AuditPage(Records=newest, HasMore=has_more, Warnings=warnings)
 
 
-def _has_id(record: AuditRecord, prefixes: frozenset[str]) -> bool:
-    return any(
-        len(prefix) >= _MIN_ID_PREFIX_LENGTH and record.ObjectID.startswith(prefix)
-        for prefix in prefixes
-    )
+def _is_alias(record: AuditRecord, text: str) -> bool:
+    """Return whether a text begins the object's id, or names the service of a task."""
+    if record.Kind in {"container", "task"} and record.Object.startswith(f"{text}."):
+        return True
+    return len(text) >= _MIN_ID_PREFIX_LENGTH and record.ObjectID.startswith(text)

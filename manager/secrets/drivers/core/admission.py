@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from api.cluster_errors import InvalidSpec
+from api.plugins.names import PLUGIN_NAME
 from api.types.secrets import SecretSpec
 
 _BUILT_IN_DRIVERS: Final = ("generate", "vault")
 # The name becomes part of a path.
-_PLUGIN_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 
 
 def is_plugin_secret(spec: SecretSpec) -> bool:
@@ -26,7 +25,7 @@ def check_plugin_secret(spec: SecretSpec) -> None:
     if spec.Driver is None or not spec.Driver.Name:
         raise InvalidSpec("secret driver must have a name")
     name = spec.Driver.Name
-    if not _PLUGIN_NAME.fullmatch(name):
+    if not PLUGIN_NAME.fullmatch(name):
         raise InvalidSpec(
             f"secret driver {name[:100]!r}: write {', '.join(_BUILT_IN_DRIVERS)}, or the name of a "
             "plugin's socket or spec file, in up to 64 letters, digits and _ . -; plugins of "

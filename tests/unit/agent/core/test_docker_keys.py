@@ -94,7 +94,6 @@ ACCEPTED = {
 REFUSED = {
     "quota": ({"storage-opts": ["overlay2.size=10G"]}, "no quota on disk"),
     "driver": ({"storage-driver": "btrfs"}, "btrfs is not supported: layers are on overlayfs"),
-    "plugins": ({"authorization-plugins": ["opa"]}, "requests would pass unchecked"),
     "graph": ({"graph": "/data"}, "graph: it is data-root now"),
     "typing error": ({"log-drivers": "local"}, "did you mean log-driver?"),
 }

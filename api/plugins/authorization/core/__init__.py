@@ -1,0 +1,1 @@
+"""The messages for authorization plugins, built without I/O."""

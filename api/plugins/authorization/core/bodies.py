@@ -1,0 +1,111 @@
+"""Prepare bodies for plugins: with the keys as the daemon reads them, and no credentials."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Any, Final
+
+import msgspec
+
+from api.access.operation import Operation, Reach
+from api.errors import InvalidArgument
+from api.go_json import build_normalizer
+from api.json_errors import describe_json_error
+from api.json_keys import check_value_count
+from api.types.configs import ConfigSpec
+from api.types.containers import ContainerConfig, ContainerCreateRequest
+from api.types.contents import ContentVersion
+from api.types.exec import ExecCreateRequest, ExecStartRequest
+from api.types.networks import NetworkConnectRequest, NetworkCreateRequest, NetworkDisconnectRequest
+from api.types.nodes import NodeSpec
+from api.types.secrets import SecretSpec
+from api.types.services import ServiceSpec
+from api.types.stacks import StackDeployRequest
+from api.types.swarm import SwarmInitRequest, SwarmJoinRequest, SwarmSpec
+from api.types.update import ContainerUpdateRequest
+from api.types.volumes import VolumeCreateRequest
+
+UPLOADS: Final = frozenset(
+    {"ImageBuild", "ImageCreate", "ImageLoad", "PluginCreate", "PutContainerArchive"}
+)
+"""The operations whose body is an archive of any size."""
+
+BODY_TYPES: Final[dict[str, type]] = {
+    "ConfigCreate": ConfigSpec,
+    "ConfigUpdate": ConfigSpec,
+    "ContainerCreate": ContainerCreateRequest,
+    "ContainerExec": ExecCreateRequest,
+    "ContainerUpdate": ContainerUpdateRequest,
+    "ExecStart": ExecStartRequest,
+    "ImageCommit": ContainerConfig,
+    "NetworkConnect": NetworkConnectRequest,
+    "NetworkCreate": NetworkCreateRequest,
+    "NetworkDisconnect": NetworkDisconnectRequest,
+    "NodeUpdate": NodeSpec,
+    "SecretCreate": SecretSpec,
+    "SecretPlan": ContentVersion,
+    "SecretRotate": ContentVersion,
+    "SecretUpdate": SecretSpec,
+    "ServiceCreate": ServiceSpec,
+    "ServiceUpdate": ServiceSpec,
+    "StackDeploy": StackDeployRequest,
+    "StackPlan": StackDeployRequest,
+    "SwarmInit": SwarmInitRequest,
+    "SwarmJoin": SwarmJoinRequest,
+    "SwarmUpdate": SwarmSpec,
+    "VolumeCreate": VolumeCreateRequest,
+}
+
+WITHHELD_REQUESTS: Final = frozenset({"ClusterRestore", "ImagePush", "SwarmUnlock", "SystemAuth"})
+_WITHHELD_RESPONSES: Final = frozenset({"SwarmInspect", "SystemAuth"})
+_CREDENTIAL_FIELDS: Final[dict[type, tuple[str, ...]]] = {
+    ContentVersion: ("Data",),
+    SecretSpec: ("Data",),
+    StackDeployRequest: ("RegistryAuth", "Spec.Secrets.Data"),
+    SwarmInitRequest: ("Spec.CAConfig.SigningCAKey",),
+    SwarmJoinRequest: ("JoinToken",),
+    SwarmSpec: ("CAConfig.SigningCAKey",),
+}
+
+_get_normalizer = cache(build_normalizer)
+
+
+def prepare_request_body(operation: Operation | None, raw: bytes) -> bytes:
+    """Return a request's JSON for plugins; b"" if they may not see it.
+
+    Errors:  InvalidArgument if it is malformed, so that no plugin has to guess its meaning.
+    """
+    if operation is None or operation.name in WITHHELD_REQUESTS or operation.reach is Reach.PUBLIC:
+        return b""
+    if (body_type := BODY_TYPES.get(operation.name)) is None:
+        return raw
+    check_value_count(raw)
+    try:
+        document = _get_normalizer(body_type)(msgspec.json.decode(raw))
+        for path in _CREDENTIAL_FIELDS.get(body_type, ()):
+            _remove_field(document, path)
+        return msgspec.json.encode(document)
+    except RecursionError as error:
+        raise InvalidArgument("invalid JSON: exceeded max depth") from error
+    except (msgspec.MsgspecError, ValueError) as error:
+        raise InvalidArgument(describe_json_error(raw, str(error))) from error
+
+
+def may_show_response(operation: Operation | None) -> bool:
+    """Return whether the body of an operation's response is free of tokens and keys."""
+    return operation is not None and not (
+        operation.action == "reveal"
+        or operation.resource == "access"
+        or operation.name in _WITHHELD_RESPONSES
+    )
+
+
+def _remove_field(value: Any, path: str) -> None:
+    key, _, rest = path.partition(".")
+    if isinstance(value, list):
+        for item in value:
+            _remove_field(item, path)
+    elif isinstance(value, dict) and rest:
+        _remove_field(value.get(key), rest)
+    elif isinstance(value, dict):
+        value.pop(key, None)
