@@ -35,7 +35,7 @@ POLICY = AccessPolicy(
 
 @pytest.fixture(scope="module")
 def alice(swarm: Cluster) -> UserClient:
-    """The admin of `shop`, who uses the follower, and runs `shop_web` on the worker."""
+    """Log the admin of `shop` in at the follower, and run `shop_web` on the worker."""
     apply_policy(swarm[0], POLICY)
     user = log_in(swarm[1], "alice")
     user.docker(
@@ -84,7 +84,7 @@ def test_each_request_of_a_user_is_recorded_once(
     assert search(swarm[0], "kind=network", "Node") == [("host0",)]
     for path in (path for host in swarm for path in (host.root / "data/audit").iterdir()):
         assert SECRET not in path.read_text()
-    assert "command=promote" in shell.run(swarm[0], example("docs/audit.md", "search"))
+    assert "command=promote" in shell.run(swarm[0], example("audit.md", "search"))
 
 
 def test_logins_and_unknown_tokens_are_recorded(swarm: Cluster, alice: UserClient) -> None:
@@ -112,29 +112,28 @@ def test_admin_of_a_scope_sees_only_its_stacks(swarm: Cluster, alice: UserClient
     ]
 
 
+def reload_plugins(host: Host, settings: str, names: list[str] | None) -> None:
+    def has_reloaded() -> bool:
+        info = host.docker("info", "-f", "{{json .Plugins.Authorization}}", check=False)
+        return not info.stderr and info.returncode == 0 and json.loads(info.stdout) == names
+
+    assert host.process is not None
+    (host.root / "daemon.json").write_text(settings)
+    host.process.send_signal(signal.SIGHUP)
+    wait_until(has_reloaded, "the reload")
+
+
 @contextmanager
 def use_plugin(hosts: Cluster, name: str) -> Iterator[None]:
     """Turn a plugin on by a reload, and off again as local root would if it broke."""
-
-    def reload(settings: str, expected: str) -> None:
-        for host in hosts:
-            assert host.process is not None
-            (host.root / "daemon.json").write_text(settings)
-            host.process.send_signal(signal.SIGHUP)
-            info = ("info", "-f", "{{.ID}} {{.Plugins.Authorization}}")
-            wait_until(
-                lambda host=host: (
-                    host.docker(*info, check=False).stdout.endswith(expected)
-                    and host.docker("version", check=False).returncode == 0
-                ),
-                "the reload",
-            )
-
-    reload(example("docs/authorization-plugins.md", "settings", {"my-policy": name}), f"[{name}]\n")
+    settings = example("authorization-plugins.md", "settings", {"my-policy": name})
+    for host in hosts:
+        reload_plugins(host, settings, [name])
     try:
         yield
     finally:
-        reload("{}", "[]\n")
+        for host in hosts:
+            reload_plugins(host, "{}", None)
 
 
 def test_plugins_see_forwarded_and_tunnelled_requests(swarm: Cluster, alice: UserClient) -> None:
@@ -170,7 +169,7 @@ def test_records_outlive_a_kill_and_are_shipped_once(
 ) -> None:
     leader, _, worker = swarm
     address = {"tcp+tls://logs.example.com:6514": f"unix://{tmp_path}/log"}
-    (worker.root / "daemon.json").write_text(example("docs/audit.md", "ship", address))
+    (worker.root / "daemon.json").write_text(example("audit.md", "ship", address))
 
     def list_shipped() -> list[str]:
         records = map(json.loads, server.texts)
@@ -191,7 +190,7 @@ def test_records_outlive_a_kill_and_are_shipped_once(
 
 
 def test_removal_of_the_policy_is_the_last_record(swarm: Cluster, alice: UserClient) -> None:
-    swarm[1].skep("access", "rm", "--force")
+    swarm[1].skep("access", "rm")
 
     swarm[1].docker("secret", "rm", "shop_key", check=False)
 
