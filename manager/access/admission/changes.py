@@ -7,9 +7,10 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from api.access.rights import NO_PERMISSIONS, AdminRequired, Permissions, Rights
-from api.access.roles import KINDS, VERBS
-from api.access.scopes import ScopeIndex
+from api.access.grants import GrantIndex
+from api.access.rights import AdminRequired, Rights
+from api.access.roles import ADMIN, ALL
+from api.types.access import AccessPolicy, Grant
 from manager.access.admission.core.contents import admit_content
 from manager.access.admission.core.networks import admit_cluster, admit_network
 from manager.access.admission.core.quota import check_quotas
@@ -39,17 +40,12 @@ def admit_deploy_step(tx: Transaction, revision: StackRevision) -> None:
 
     Errors:  PermissionDenied.
     """
-    policy = get_access_policy(tx)
-    scopes = ScopeIndex(() if policy is None else policy.Scopes)
-    permissions = Permissions(
-        frozenset((verb, kind) for verb in VERBS for kind in KINDS),
-        frozenset(revision.entitlements or ()),
-    )
-    scope = scopes.by_stack.get(revision.stack)
-    if scope is None:
-        rights = Rights(revision.author, scopes, permissions, {})
-    else:
-        rights = Rights(revision.author, scopes, NO_PERMISSIONS, {scope.Name: permissions})
+    index = GrantIndex(replace(get_access_policy(tx) or AccessPolicy(), Grants=[]))
+    scope = index.scopes.by_stack.get(revision.stack)
+    # The request has proved the author's rights. In the whole cluster, admin would be all-powerful.
+    role, scope_name = ("deployer", ALL) if scope is None else (ADMIN, scope.Name)
+    grant = Grant(Role=role, Scope=scope_name, Entitlements=revision.entitlements or [])
+    rights = index.sum_grants(revision.author, [grant])
     _admit(Review(tx, rights, is_undo=True))
 
 

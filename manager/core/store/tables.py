@@ -316,7 +316,14 @@ CONFIGS: Table[Config] = Table(
     not_found_error=NoSuchConfig,
 )
 VOLUMES: Table[Volume] = Table("volume", Volume, _ANNOTATION_INDEXES, name=_annotated_name)
-CLAIMS: Table[Claim] = Table("claim", Claim, {"owner": _attribute_index("owner")})
+CLAIMS: Table[Claim] = Table(
+    "claim",
+    Claim,
+    {
+        "service": _name_index(lambda claim: claim.service_name, "service_name"),
+        "owner": _attribute_index("owner"),
+    },
+)
 EXTENSIONS: Table[Extension] = Table(
     "extension", Extension, _ANNOTATION_INDEXES, name=_annotated_name
 )

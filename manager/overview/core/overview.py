@@ -13,6 +13,7 @@ from api.types.overview import Finding, Overview
 from api.types.overview import FindingLevel as Level
 from manager.access.core.findings import check_access
 from manager.access.core.sockets import check_socket
+from manager.access.core.state import get_access_policy
 from manager.access.oidc.core.findings import check_providers
 from manager.core.store.query import View
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
@@ -74,6 +75,10 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     yield from check_signing_keys(view)
     yield from check_access(view)
     yield from check_providers(observed.provider_failures)
+    if (policy := get_access_policy(view)) is not None:
+        from manager.access.admission.core import violations  # noqa: PLC0415 - off in most clusters
+
+        yield from violations.check_scopes(view, policy)
     yield from check_nodes(view)
     yield from check_stacks(view, now_ns)
     yield from check_trust(view, observed.registry_mirrors, now_ns)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
+from functools import lru_cache
 from typing import Final
 
 from api.access.fields.networks import list_port_requirements, parse_port_range
@@ -91,18 +92,19 @@ def check_hosts(review: Review, stack: str, spec: ServiceSpec, old: ServiceSpec 
         return
     held = set() if old is None else _list_routes(old)
     for name, path in sorted(_list_routes(spec) - held):
-        entry = find_host_entry(rights.scopes, scope, name, path)
+        entry = _find_entry(rights.scopes, scope, name, path)
         subject = f"the host {name}{path} of service {spec.Name}"
         if entry is None:
             raise PermissionDenied(f"the Hosts of the scope {scope.Name} do not allow {subject}")
         # A wildcard does not reach a name that is in use: a longer path would take its requests.
-        owners = map(get_owner, review.tx.services.by(host=name) if entry.name != name else ())
+        sharers = review.tx.services.by(host=name) if entry.name != name else ()
+        owners = (get_owner(other) for other in sharers if other.spec.Name != spec.Name)
         if any(rights.get_scope(owner) is not scope for owner in owners):
             raise PermissionDenied(
                 f"{subject} is in use outside the scope {scope.Name}, whose Hosts do not name it"
             )
     for name in sorted(_list_own_certificates(spec) - _list_own_certificates(old)):
-        if find_host_entry(rights.scopes, scope, name, "") is None:
+        if _find_entry(rights.scopes, scope, name, "") is None:
             raise PermissionDenied(
                 f"the certificate of service {spec.Name} would serve all of {name}, but the Hosts "
                 f"of the scope {scope.Name} allow only a part: use the certificate acme"
@@ -112,21 +114,28 @@ def check_hosts(review: Review, stack: str, spec: ServiceSpec, old: ServiceSpec 
 def iter_foreign_hosts(scopes: ScopeIndex, scope: AccessScope, spec: ServiceSpec) -> Iterator[str]:
     """Yield a service's host names, with their paths, that its scope does not allow."""
     routes = sorted(_list_routes(spec))
-    return (name + path for name, path in routes if not find_host_entry(scopes, scope, name, path))
+    return (name + path for name, path in routes if not _find_entry(scopes, scope, name, path))
 
 
-def find_host_entry(
-    scopes: ScopeIndex, scope: AccessScope, name: str, path: str
-) -> HostRule | None:
+def _find_entry(scopes: ScopeIndex, scope: AccessScope, name: str, path: str) -> HostRule | None:
     """Return the entry of `Hosts` that allows a route; None if another scope's is more specific."""
-    entry = _find_best_entry(_parse_hosts(scope), name, path)
-    if entry is None:
-        return None
-    others = (
-        e for other in scopes.by_name.values() if other is not scope for e in _parse_hosts(other)
-    )
-    rival = _find_best_entry(others, name, path)
-    return entry if rival is None or _rank(rival) <= _rank(entry) else None
+    index = _index_hosts(scopes)
+    wildcards = (f"*{name[start:]}" for start, char in enumerate(name) if char == ".")
+    for key in (name, *wildcards):
+        matches = [(e, s) for e, s in index.get(key, ()) if f"{path}/".startswith(f"{e.path}/")]
+        if matches:
+            longest_path = max((entry.path for entry, _ in matches), key=len)
+            return next((e for e, s in matches if s is scope and e.path == longest_path), None)
+    return None
+
+
+@lru_cache(maxsize=2)
+def _index_hosts(scopes: ScopeIndex) -> dict[str, list[tuple[HostRule, AccessScope]]]:
+    index: dict[str, list[tuple[HostRule, AccessScope]]] = {}
+    for scope in scopes.by_name.values():
+        for entry in _parse_hosts(scope):
+            index.setdefault(entry.name, []).append((entry, scope))
+    return index
 
 
 def _list_routes(spec: ServiceSpec) -> set[tuple[str, str]]:
@@ -142,16 +151,3 @@ def _list_own_certificates(spec: ServiceSpec | None) -> set[str]:
 
 def _parse_hosts(scope: AccessScope) -> list[HostRule]:
     return [parse_host_rule(HOST, text) for text in scope.Hosts]
-
-
-def _find_best_entry(entries: Iterable[HostRule], name: str, path: str) -> HostRule | None:
-    return max((entry for entry in entries if _covers(entry, name, path)), key=_rank, default=None)
-
-
-def _covers(entry: HostRule, name: str, path: str) -> bool:
-    is_below = entry.name.startswith("*.") and name.endswith(entry.name[1:])
-    return (name == entry.name or is_below) and f"{path}/".startswith(f"{entry.path}/")
-
-
-def _rank(entry: HostRule) -> tuple[int, int]:
-    return len(entry.name.removeprefix("*")), len(entry.path)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator, Mapping
+from functools import lru_cache
 from typing import Final
 
 from api.access.fields.references import (
@@ -13,6 +15,7 @@ from api.access.fields.references import (
 )
 from api.access.ownership import check_name
 from api.access.rights import Rights
+from api.access.scopes import ScopeIndex
 from api.errors import PermissionDenied
 from api.label_values import unquote
 from api.types.container_spec import ContainerSpec
@@ -170,17 +173,22 @@ def _may_become_foreign(rights: Rights, stack: str, name: str, service: str) -> 
     prefix, is_whole = get_fixed_prefix(name, service)
     if is_whole:
         return False
-    scope, scopes = rights.get_scope(stack), rights.scopes
-    reserving_scope = rights.get_scope(scopes.find_reserving_stack(f"{prefix}0"))
-    return (
-        not prefix
-        or reserving_scope not in (None, scope)
-        or any(
-            reserved.lower().startswith(prefix.lower())
-            for other in scopes.by_name.values()
-            if other is not scope
-            for reserved in (*other.stacks, *other.Volumes)
-        )
+    scope = rights.get_scope(stack)
+    reserving_scope = rights.get_scope(rights.scopes.find_reserving_stack(f"{prefix}0"))
+    if not prefix or (reserving_scope is not None and reserving_scope is not scope):
+        return True
+    names, prefix = _sort_reserved_names(rights.scopes), prefix.lower()
+    completions = names[bisect_left(names, (prefix,)) : bisect_left(names, (f"{prefix}~",))]
+    return any(rights.scopes.by_name[holder] is not scope for _, holder in completions)
+
+
+@lru_cache(maxsize=2)
+def _sort_reserved_names(scopes: ScopeIndex) -> list[tuple[str, ...]]:
+    """Return the names of all stacks and shared volumes, each with the name of its scope."""
+    return sorted(
+        (name.lower(), scope.Name)
+        for scope in scopes.by_name.values()
+        for name in (*scope.stacks, *scope.Volumes)
     )
 
 

@@ -109,10 +109,9 @@ def _require_entitlements(review: Review, stack: str, spec: ServiceSpec) -> None
 
 def _check_claims(review: Review, stack: str, new: Service) -> None:
     """Refuse a name whose slots are still bound to the volumes of another scope."""
-    name, rights = new.spec.Name, review.rights
-    for claim in review.tx.claims.scan():
-        is_foreign = rights.get_scope(get_owner(claim)) is not rights.get_scope(stack)
-        if is_foreign and claim.service_name.lower() == name.lower():
+    rights = review.rights
+    for claim in review.tx.claims.by(service=new.spec.Name):
+        if rights.get_scope(get_owner(claim)) is not rights.get_scope(stack):
             rights.require("use", "claim", get_owner(claim), claim.name)
 
 

@@ -9,40 +9,74 @@ from collections.abc import Iterator
 
 from api.access.scopes import ScopeIndex
 from api.types.access import AccessPolicy, AccessScope
+from api.types.overview import Finding, FindingLevel
 from manager.access.admission.core.limits import iter_foreign_hosts, list_new_port_requirements
 from manager.access.admission.core.quota import compute_scope_usage, iter_excesses, parse_quota
 from manager.access.core.nodes import may_run_on
 from manager.core.objects.service import Service
 from manager.core.orchestrator.global_ import meets_constraints
+from manager.core.orchestrator.slots import is_global
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from manager.overview.core.finding import FindingSubject
 
 
 def list_violations(state: View | Transaction, policy: AccessPolicy) -> list[str]:
     """Return a warning for each scope above its quota, and for each service outside its limits."""
     scopes, warnings = ScopeIndex(policy.Scopes), []
     for scope in policy.Scopes:
-        if scope.Quota is not None:
-            excesses = iter_excesses(compute_scope_usage(state, scope), parse_quota(scope))
-            warnings += [f"the scope {scope.Name} uses {excess}" for excess in excesses]
-        services = (s for stack in scope.stacks for s in state.services.by(owner=stack))
+        warnings += _list_excesses(state, scope)
         warnings += [
             f"service {service.spec.Name} {violation}"
-            for service in sorted(services, key=lambda service: service.spec.Name)
-            if not service.is_removed
+            for service in _list_services(state, scope)
             for violation in _iter_violations(state, scopes, scope, service)
         ]
     return warnings
 
 
+def check_scopes(view: View, policy: AccessPolicy) -> Iterator[Finding]:
+    """Report scopes above their quota, and global services without a node: these have no task."""
+    for scope in policy.Scopes:
+        for message in _list_excesses(view, scope):
+            subject = FindingSubject("stack", scope.stacks[0])
+            yield subject.report(FindingLevel.WARNING, "over-quota", message, "skep access show")
+        for service in filter(is_global, _list_services(view, scope)):
+            if not _has_node(view, scope, service):
+                subject, message = (
+                    FindingSubject("service", service.spec.Name),
+                    _describe_lack_of_nodes(scope),
+                )
+                yield subject.report(FindingLevel.WARNING, "no-node", message, "skep access show")
+
+
+def _list_services(state: View | Transaction, scope: AccessScope) -> list[Service]:
+    services = (service for stack in scope.stacks for service in state.services.by(owner=stack))
+    return sorted((s for s in services if not s.is_removed), key=lambda s: s.spec.Name)
+
+
+def _list_excesses(state: View | Transaction, scope: AccessScope) -> list[str]:
+    if scope.Quota is None:
+        return []
+    excesses = iter_excesses(compute_scope_usage(state, scope), parse_quota(scope))
+    return [f"the scope {scope.Name} uses {excess}" for excess in excesses]
+
+
+def _has_node(state: View | Transaction, scope: AccessScope, service: Service) -> bool:
+    return any(may_run_on(scope, n) and meets_constraints(service, n) for n in state.nodes.scan())
+
+
+def _describe_lack_of_nodes(scope: AccessScope) -> str:
+    return (
+        f"has no node for new tasks: the Nodes and Managers of the scope {scope.Name} allow none "
+        "that meets its constraints"
+    )
+
+
 def _iter_violations(
     state: View | Transaction, scopes: ScopeIndex, scope: AccessScope, service: Service
 ) -> Iterator[str]:
-    if not any(may_run_on(scope, n) and meets_constraints(service, n) for n in state.nodes.scan()):
-        yield (
-            f"has no node for new tasks: the Nodes and Managers of the scope {scope.Name} allow "
-            "none that meets its constraints"
-        )
+    if not _has_node(state, scope, service):
+        yield _describe_lack_of_nodes(scope)
     for requirement in list_new_port_requirements(service.spec, None, scope):
         yield f"has {requirement.field}"
     for host in iter_foreign_hosts(scopes, scope, service.spec):

@@ -1,0 +1,151 @@
+"""Owners of secrets and configs, their sources, and the services that a new version changes."""
+
+import pytest
+from msgspec.structs import replace
+
+from api.access.principal import SYSTEM
+from api.errors import InvalidArgument
+from api.types.secrets import SecretSpec
+from api.types.stacks import NAMESPACE_LABEL
+from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import remove_object, update_object
+from manager.secrets.plan import plan_rotation
+from manager.secrets.rollback import roll_back_secret_or_config
+from tests.fakes.web_certificates import make_certificate
+from tests.unit.manager.access.admission.harness import (
+    IN_SHOP,
+    labels,
+    mount,
+    refused,
+    secret,
+    vault,
+)
+
+
+def relabel(teams, user, name, values):
+    stored = teams.view.secrets.find(name=name)
+    spec = SecretSpec(Name=name, Labels=values)
+    teams.call(update_object(teams.env_of(user), SECRET, name, stored.meta.version_index, spec))
+
+
+def test_all_versions_keep_their_owner(teams):
+    teams.add_secret("alice", "token")
+    teams.create("alice", "shop_web", secret("token"))
+    teams.rotate("alice", "token", b"2")
+    teams.rotate("root", "token", b"3")
+    teams.call(roll_back_secret_or_config(teams.env_of("alice"), SECRET, "token", 0, SYSTEM))
+    assert [version.owner for version in teams.view.secrets] == ["shop"] * 3
+    with refused("only an administrator may move"):
+        relabel(teams, "alice", "token", {NAMESPACE_LABEL: "blog"})
+
+
+@pytest.mark.parametrize(("user", "name"), [("bob", "blog_key"), ("root", "shared")])
+def test_others_secret_cannot_change(teams, user, name):
+    teams.add_secret(user, name)
+    with refused(f"alice lacks the right 'update secret' on {name}"):
+        teams.rotate("alice", name)
+    with refused(f"alice lacks the right 'delete secret' on {name}"):
+        teams.call(remove_object(teams.env_of("alice"), SECRET, name))
+
+
+def test_name_with_another_scopes_older_versions_is_refused(teams):
+    teams.add_secret("bob", "token")
+    teams.rotate("bob", "token")
+    teams.call(remove_object(teams.env_of("bob"), SECRET, "token"))
+    with refused("alice lacks the right 'update secret' on token"):
+        teams.add_secret("alice", "token")
+
+
+def test_listed_name_and_name_in_a_swarm_label_are_refused(teams):
+    def set_label(tx):
+        (cluster,) = tx.clusters
+        tx.clusters.update(
+            replace(cluster, spec=replace(cluster.spec, Labels={"skep.vault.ca": "ca"}))
+        )
+
+    teams.call(teams.env.store.update(set_label))
+    with refused("a scope lists shared in Secrets"):
+        teams.add_secret("alice", "shared")
+    with refused("the swarm's use of secret CA"):
+        teams.add_secret("alice", "CA", {"Data": make_certificate("vault.test").chain})
+
+
+def test_only_skep_sets_the_version_label(teams):
+    with refused("the label skep.version-of"):
+        teams.add_secret("alice", "token.old", labels({"skep.version-of": "token"}))
+    teams.add_secret("alice", "token.old")
+    for original in ("token", "token.old"):
+        with refused("the label skep.version-of"):
+            relabel(teams, "alice", "token.old", {"skep.version-of": original})
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        secret("token"),
+        labels({"skep.rollout.notify": "http://receiver", "skep.rollout.notify.secret": "token"}),
+    ],
+)
+def test_new_version_needs_the_entitlements_of_its_services(teams, use):
+    teams.add_secret("alice", "token")
+    teams.create("erin", "shop_web", use, mount("bind", "/etc"))
+    with refused("alice lacks the entitlement .* of service shop_web"):
+        teams.rotate("alice", "token")
+    with refused("alice lacks the entitlement"):
+        teams.call(plan_rotation(teams.env_of("alice"), SECRET, "token", b"new"))
+    teams.rotate("erin", "token")
+
+
+def test_new_version_does_not_reach_a_service_outside_the_scope(teams):
+    teams.add_secret("alice", "token")
+    teams.create("root", "backup", secret("token"))
+    with refused("'update secret' for all services that use token"):
+        teams.rotate("alice", "token")
+
+
+def test_plugin_needs_an_entitlement_and_a_generated_value_none(teams):
+    with refused("daemon-requests"):
+        teams.add_secret("alice", "token", {"Data": "", "Driver": {"Name": "sops"}})
+    generated = {
+        "Data": "",
+        "Driver": {"Name": "generate"},
+        "Labels": {"skep.generate": "password"},
+    }
+    teams.add_secret("alice", "token", generated)
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        vault("secret/data/blog/db"),
+        vault("secret/data/shop2/db"),
+        vault("secret/data/shop"),
+        vault("secret/data/{{.Service.Name}}/db", mode="leased"),
+        vault("secret/data/shop{{.Task.Slot}}/db", mode="leased"),
+    ],
+)
+def test_vault_is_not_read_outside_the_scopes_paths(teams, source):
+    with refused("outside the scope's VaultPaths"):
+        teams.add_secret("erin", "token", source)
+    assert teams.leader.vault.reads == []
+
+
+@pytest.mark.parametrize("rest", ["../blog/db", "%2e%2e/blog/db", "/db", "db?x=1", "..\\blog"])
+def test_vault_path_cannot_leave_its_prefix(teams, rest):
+    with pytest.raises(InvalidArgument, match="write a path of Vault's API"):
+        teams.add_secret("alice", "token", vault(f"secret/data/shop/{rest}"))
+
+
+def test_vault_is_read_with_the_owners_identity_until_the_path_is_withdrawn(teams):
+    teams.leader.vault.values["secret/data/shop/db"] = {"password": "x"}
+    teams.add_secret("alice", "token", vault("secret/data/shop/db"))
+    teams.rotate("alice", "token", None)
+    teams.add_secret(
+        "alice", "lease", IN_SHOP, vault("secret/data/shop/{{.Task.Slot}}", mode="leased")
+    )
+    with refused("VaultPaths"):
+        relabel(teams, "alice", "token", {"skep.vault.path": "secret/data/blog/db"})
+    teams.apply(VaultPaths=[])
+    with refused("VaultPaths"):
+        teams.rotate("alice", "token", None)
+    assert [read[1:] for read in teams.leader.vault.reads] == [("shop", "secret/data/shop/db")] * 2

@@ -1,0 +1,99 @@
+"""Each field of a service is harmless, or needs an entitlement or an administrator."""
+
+import pytest
+from msgspec.structs import fields
+
+from api.labels import LABELS, LabelScope
+from api.types.cluster_networks import NetworkSpec
+from api.types.configs import ConfigSpec
+from api.types.secrets import SecretSpec
+from api.types.services import ServiceSpec
+from manager.access.admission.core.contents import CONTENT_RULES
+from manager.access.admission.core.fields import RULES, list_service_requirements
+from manager.access.admission.core.labels import HARMLESS_LABELS, PRIVILEGE_LABELS, REQUEST_LABELS
+from manager.access.admission.core.networks import NETWORK_SPEC_RULES
+from manager.core.service_spec import with_defaults
+from tests.unit.manager.access.admission.harness import (
+    SHOP,
+    container,
+    labels,
+    local_volume,
+    mount,
+    network,
+    port,
+    refused,
+    task,
+)
+from tests.unit.manager.access.admission.unsafe_specs import ENTITLED, RESERVED
+
+
+@pytest.mark.parametrize(
+    ("kind", "rules"),
+    [
+        *RULES.items(),
+        (NetworkSpec, NETWORK_SPEC_RULES),
+        (SecretSpec, CONTENT_RULES),
+        (ConfigSpec, CONTENT_RULES),
+    ],
+)
+def test_every_field_has_a_rule(kind, rules):
+    assert {field.name for field in fields(kind)} - rules.keys() == set()
+
+
+def test_every_label_that_users_set_has_a_decision():
+    scopes = {LabelScope.SERVICE, LabelScope.SECRET, LabelScope.NETWORK}
+    settable = {
+        k for k, label in LABELS.items() if scopes & {*label.scopes} and not label.is_internal
+    }
+    assert settable == HARMLESS_LABELS | REQUEST_LABELS | PRIVILEGE_LABELS
+
+
+def test_entitled_fields_are_refused_at_create_and_update(teams):
+    stored = teams.create("alice", "shop_web")
+    for entitlement, change in ENTITLED.values():
+        with refused(f"alice lacks the entitlement '{entitlement}', which .* of service shop_new"):
+            teams.create("alice", "shop_new", change)
+        with refused(f"alice lacks the entitlement '{entitlement}', which .* of service shop_web"):
+            teams.change("alice", "shop_web", change)
+    assert [service.spec for service in teams.services] == [stored.spec]
+
+
+def test_entitlement_allows_its_fields(teams):
+    teams.create("erin", "shop_web")
+    for _, change in ENTITLED.values():
+        teams.change("erin", "shop_web", change, is_whole=True)
+    assert teams.find("shop_web").spec.Labels == ENTITLED["webhook"][1]["Labels"]
+
+
+def test_reserved_fields_need_an_administrator(teams):
+    teams.create("erin", "shop_web")
+    for change in RESERVED.values():
+        with refused("erin lacks the role admin"):
+            teams.create("erin", "shop_new", change)
+        with refused("erin lacks the role admin"):
+            teams.change("erin", "shop_web", change)
+
+
+def test_grant_in_the_whole_cluster_needs_entitlements_too(teams):
+    with refused("carol lacks the entitlement 'host-paths'"):
+        teams.create("carol", "tool", mount("bind", "/"))
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        mount("bind", "/srv/shop", ReadOnly=True),
+        mount("volume", "shop_data", "/data/{{.Task.Slot}}"),
+        mount("tmpfs", ""),
+        local_volume(type="tmpfs", device="tmpfs", o="size=1m"),
+        network("none"),
+        port(8000),
+        container(CapabilityAdd=["CAP_CHOWN"], CapabilityDrop=["ALL"], OomScoreAdj=500),
+        container(Privileges={"NoNewPrivileges": True, "Seccomp": {"Mode": "default"}}),
+        task(LogDriver={"Name": "local", "Options": {"max-size": "1m"}}),
+        labels({"skep.secrets.env.TOKEN": "token", "skep.rollout.check.errors": "a < b"}),
+    ],
+)
+def test_harmless_fields_need_nothing(teams, change):
+    spec: ServiceSpec = with_defaults(teams.build("shop_web", change))
+    assert list_service_requirements(spec, "shop", SHOP) == []

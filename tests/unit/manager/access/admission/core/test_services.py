@@ -1,0 +1,142 @@
+"""Owners of services, the rights for each kind of change, and stored registry credentials."""
+
+import base64
+
+import pytest
+
+from api.access.principal import SYSTEM
+from api.types.stacks import NAMESPACE_LABEL
+from manager.claims.operations import release_claim
+from manager.cluster.services.remove import remove_service
+from manager.cluster.services.revisions import roll_back_to_revision
+from manager.cluster.services.rollout import control_rollout, retry_rollout
+from manager.core.rollout.machine import RolloutCommand
+from tests.unit.manager.access.admission.harness import (
+    CANARY,
+    IN_SHOP,
+    container,
+    labels,
+    mount,
+    refused,
+    replicas,
+    task,
+)
+
+BIND = mount("bind", "/etc")
+V2 = container(Image="v2")
+LOGIN = base64.b64encode(b'{"username": "ci", "password": "hunter2"}').decode()
+
+
+@pytest.mark.parametrize(
+    ("name", "label", "owner"),
+    [("web", "", "shop"), ("cart_api", "", "cart"), ("web", "cart", "cart"), ("blog2", "", "shop")],
+)
+def test_new_service_gets_an_owner(teams, name, label, owner):
+    assert (
+        teams.create("alice", name, labels({NAMESPACE_LABEL: label} if label else {})).owner
+        == owner
+    )
+
+
+@pytest.mark.parametrize("name", ["blog_web", "Blog-web", "shop_admin_web", "infra_db"])
+def test_name_of_another_stack_is_refused(teams, name):
+    teams.create("root", "infra_proxy", labels({NAMESPACE_LABEL: "infra"}))
+    with refused(f"the service name {name} is reserved"):
+        teams.create("alice", name, IN_SHOP)
+
+
+def test_other_scope_cannot_create_change_or_remove(teams):
+    teams.create("alice", "shop_web")
+    with refused("bob lacks the right 'create service' in the stack shop"):
+        teams.create("bob", "api", IN_SHOP)
+    with refused("bob lacks the right 'update service' on shop_web"):
+        teams.change("bob", "shop_web", V2)
+    with refused("bob lacks the right 'control service' on shop_web"):
+        teams.change("bob", "shop_web", replicas(0))
+    with refused("bob lacks the right 'delete service' on shop_web"):
+        teams.call(remove_service(teams.env_of("bob"), "shop_web"))
+
+
+def test_owner_cannot_change(teams):
+    teams.create("root", "shop_web", IN_SHOP)
+    for change in (labels({NAMESPACE_LABEL: "cart"}), {}):
+        with refused("only an administrator may move the service shop_web"):
+            teams.change("alice", "shop_web", change, is_whole=True)
+    teams.change("alice", "shop_web", V2)
+    assert teams.find("shop_web").owner == "shop"
+
+
+def test_operator_scales_and_restarts_an_entitled_service(teams):
+    teams.create("erin", "shop_web", BIND)
+    teams.change("olga", "shop_web", replicas(3))
+    teams.change("olga", "shop_web", task(ForceUpdate=1))
+    with refused("olga lacks the right 'update service'"):
+        teams.change("olga", "shop_web", replicas(2), V2)
+    assert teams.find("shop_web").spec.Mode.Replicated.Replicas == 3
+
+
+def test_change_needs_the_entitlements_that_the_service_holds(teams):
+    teams.create("erin", "shop_web", BIND)
+    for is_whole in (False, True):
+        with refused("host-paths"):
+            teams.change("alice", "shop_web", V2, is_whole=is_whole)
+
+
+def test_return_to_an_entitled_spec_is_refused(teams):
+    teams.create("erin", "shop_web", BIND)
+    teams.change("erin", "shop_web", is_whole=True)
+    with refused("host-paths"):
+        teams.undo("alice", "shop_web")
+    with refused("host-paths"):
+        teams.call(roll_back_to_revision(teams.env_of("alice"), "shop_web", 1, SYSTEM))
+    teams.undo("erin", "shop_web")
+
+
+@pytest.mark.parametrize("command", [RolloutCommand.PROMOTE, RolloutCommand.ABORT, "rollback"])
+def test_operator_controls_the_rollout_of_an_entitled_service(teams, command):
+    teams.create("erin", "shop_web", BIND, labels(CANARY), replicas(2))
+    teams.wait(5)
+    teams.change("erin", "shop_web", V2)
+    teams.wait(30)
+    before = teams.view.rollouts.get(teams.find("shop_web").id)
+    if command == "rollback":
+        teams.undo("olga", "shop_web")
+    else:
+        teams.call(control_rollout(teams.env_of("olga"), "shop_web", command))
+    assert teams.view.rollouts.get(before.id) != before
+
+
+def test_entitled_stable_side_and_retry_need_the_entitlement(teams):
+    teams.create("erin", "shop_web", BIND, labels(CANARY), replicas(2))
+    teams.wait(5)
+    teams.change("erin", "shop_web", labels(CANARY), replicas(2), is_whole=True)
+    with refused("host-paths"):
+        teams.change("alice", "shop_web", V2)
+    teams.control("web", RolloutCommand.ABORT)
+    for user, reason in (("alice", "host-paths"), ("olga", "'update service'")):
+        with refused(reason):
+            teams.call(retry_rollout(teams.env_of(user), "shop_web", SYSTEM))
+
+
+def test_stored_credentials_do_not_follow_to_another_registry(teams):
+    teams.create("root", "shop_web", IN_SHOP, container(Image="reg.test/web:1"), auth=LOGIN)
+    teams.change("alice", "shop_web", container(Image="reg.test/web:2"))
+    with refused("credentials of service shop_web are not for the registry other.test"):
+        teams.change("alice", "shop_web", container(Image="other.test/web"))
+    teams.change("alice", "shop_web", container(Image="other.test/web"), auth="e30=")
+    teams.change("alice", "shop_web", container(Image="third.test/web"))
+    assert teams.find("shop_web").registry_auth == "e30="
+
+
+def test_claims_stay_with_their_scope(teams):
+    stateful = (labels({"skep.stateful": "true"}), mount("volume", "data"))
+    teams.create("bob", "db", *stateful)
+    teams.wait(5)
+    teams.call(remove_service(teams.env_of("bob"), "db"))
+    teams.wait(15)
+    with refused("alice lacks the right 'use claim' on db.1"):
+        teams.create("alice", "db", *stateful)
+    with refused("alice lacks the right 'delete claim' on db.1"):
+        teams.call(release_claim(teams.env_of("alice"), "db.1"))
+    teams.call(release_claim(teams.env_of("bob"), "db.1"))
+    assert teams.create("alice", "db", *stateful).owner == "shop"

@@ -1,0 +1,46 @@
+"""A refused request reaches neither a registry nor Vault."""
+
+import pytest
+
+from api.access.principal import SYSTEM
+from manager.cluster.services.revisions import roll_back_to_revision
+from manager.trust.policy import apply_policy
+from tests.trust_policies import policy
+from tests.unit.manager.access.admission.harness import container, mount, refused, vault
+
+BIND = mount("bind", "/etc")
+V1, V2 = container(Image="reg.test/web:1"), container(Image="reg.test/web:2")
+
+
+@pytest.fixture
+def registry(teams):
+    teams.call(apply_policy(teams.env, policy({"reg.test/*": "warn release"})))
+    return teams.call(teams.env.open_image_verifier())
+
+
+def test_refused_write_asks_no_registry(teams, registry):
+    teams.create("erin", "shop_web", V1, BIND)
+    teams.change("erin", "shop_web", V2, is_whole=True)
+    assert len(registry.requests) == 2
+    for write in (
+        lambda: teams.create("alice", "shop_new", V1, BIND),
+        lambda: teams.change("alice", "shop_web", V1, BIND),
+        lambda: teams.undo("alice", "shop_web"),
+        lambda: teams.call(roll_back_to_revision(teams.env_of("alice"), "shop_web", 1, SYSTEM)),
+        lambda: teams.start_as("alice", teams.build("shop_new", V1, BIND)),
+    ):
+        with refused("host-paths"):
+            write()
+    assert len(registry.requests) == 2
+
+
+def test_refused_deploy_does_not_read_vault(teams):
+    teams.leader.vault.values["secret/data/shop/db"] = {"password": "x"}
+    own, foreign = (teams.build_secret(s, vault(f"secret/data/{s}/db")) for s in ("shop", "other"))
+    with refused("host-paths"):
+        teams.start_as("alice", teams.build("shop_web", BIND), Secrets=[own])
+    with refused("VaultPaths"):
+        teams.start_as("alice", teams.build("shop_web"), Secrets=[own, foreign])
+    assert teams.leader.vault.reads == []
+    teams.start_as("alice", teams.build("shop_web"), Secrets=[own])
+    assert teams.view.secrets.find(name="shop").spec.Data == b'{"password":"x"}'
