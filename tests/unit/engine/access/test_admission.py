@@ -125,6 +125,14 @@ async def test_host_config_in_its_legacy_places_has_no_effect(api):
     assert (record.host_config.Privileged, record.mounts) == (False, [])
 
 
+async def test_oversized_body_is_refused_whole(api):
+    body = {"Image": "busybox", "User": "x" * (5 << 20), "HostConfig": {"Privileged": True}}
+
+    status, _ = await api.request("alice", "POST /containers/create", body)
+
+    assert (status, api.env.store.all()) == (413, [])
+
+
 async def test_container_and_its_new_volumes_get_an_owner(api):
     await api.create(
         "alice", "blog_app", Volumes={"/anonymous": {}}, HostConfig={"Binds": ["data:/d"]}
