@@ -9,15 +9,19 @@ from typing import Final
 from api.access.fields.references import ListedKind, get_listed_names, is_reserved_label
 from api.access.operation import Action, Resource
 from api.access.ownership import choose_owner
-from api.access.rights import AdminRequired, Rights
+from api.access.rights import AdminRequired, MissingRight, Rights
 from api.errors import PermissionDenied
-from engine.core.owners import STACK_LABELS, find_labelled_stack
+from engine.core.owners import COMPOSE_PROJECT_LABEL, STACK_LABELS, find_labelled_stack
 
 _SHORT_OR_FULL_ID: Final = re.compile(r"[0-9a-f]{12,64}")
 
 
 def choose_new_owner(rights: Rights, kind: Resource, name: str, labels: Mapping[str, str]) -> str:
     """Return the stack of a new object. Errors: PermissionDenied."""
+    project = labels.get(COMPOSE_PROJECT_LABEL)
+    if project and not rights.allows("create", kind, project):
+        where = f"in the stack {project}: name the Compose project after one of your stacks (-p)"
+        raise MissingRight(rights.user, "create", kind, where)
     stack = choose_owner(rights, kind, name, find_labelled_stack(labels))
     check_own_labels(rights, labels, stack)
     return stack

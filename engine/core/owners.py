@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
-STACK_LABELS: Final = ("com.docker.stack.namespace", "com.docker.compose.project")
+COMPOSE_PROJECT_LABEL: Final = "com.docker.compose.project"
+STACK_LABELS: Final = ("com.docker.stack.namespace", COMPOSE_PROJECT_LABEL)
 
 Stacks = Collection[str] | None
 """The stacks to whose objects an operation is limited; None for all objects."""

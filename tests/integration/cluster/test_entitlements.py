@@ -15,7 +15,7 @@ import pytest
 from msgspec.structs import replace
 
 from api.types.access import AccessPolicy, AccessScope, Grant
-from tests.docker_plugins import CONFIGS
+from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.cluster.access import (
     TLS_PORT,
     UserClient,
@@ -101,6 +101,7 @@ def test_manual_example_runs_on_a_worker_but_not_on_a_manager(swarm: Cluster, te
     assert "Nodes and Managers" in refuse(teams.alice, "run", "busybox", "true")
 
 
+@needs_plugins
 def test_compose_runs_unchanged_and_stays_in_its_scope(swarm: Cluster, teams: Teams) -> None:
     worker, compose = swarm[1], ("compose", "-p", "web", "-f", "-")
     (teams.alice.config_dir / "cli-plugins").symlink_to(CONFIGS[-1] / "cli-plugins")

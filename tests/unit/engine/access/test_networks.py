@@ -37,6 +37,7 @@ def list_networks(api, container_id):
         ({"Options": {"unknown": "1"}}, "role admin"),
         ({"Name": "docker_gwbridge"}, "role admin"),
         ({"Name": "proxy"}, "lists proxy"),
+        ({"Labels": {"com.docker.compose.project": "myapp"}}, "name the Compose project"),
         ({"Name": "shop.bridge"}, "in the stack shop"),
     ],
 )
