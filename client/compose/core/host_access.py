@@ -8,13 +8,14 @@ from api import host_labels
 from client.compose.core import readers as r
 from client.compose.core.report import InvalidValue, Report
 from client.compose.core.security import list_label_options
-from client.compose.core.support import ignored_by_docker, refused
+from client.compose.core.support import ignored, ignored_by_docker, refused
 from client.compose.core.values import Section, Value
 
 _NAMESPACES: Final = {
     "pid": "pid", "ipc": "ipc", "uts": "uts", "userns_mode": "userns",
     "cgroup": "cgroup", "cgroupns_mode": "cgroup",
 }  # fmt: skip
+_BY_CDI: Final = "the node's CDI specification describes the device"
 _TEXTS: Final = r.list_of(r.read_text)
 _DEVICE_PARTS: Final = ("source", "target", "permissions")
 _LONG_DEVICE: Final = r.section_of(dict.fromkeys(_DEVICE_PARTS, r.read_text), required=["source"])
@@ -43,15 +44,17 @@ def _read_count(value: Value) -> str:
     return "all" if value.as_text() in ("all", "-1") else str(r.read_count(value))
 
 
+_REQUEST_KEYS: Final[dict[str, r.Reader]] = {
+    "count": _read_count,
+    "device_ids": _TEXTS,
+    "options": refused(_BY_CDI),
+}
 DEVICE_REQUESTS: Final = r.list_of(
+    r.section_of({**_REQUEST_KEYS, "driver": r.read_text, "capabilities": _TEXTS})
+)
+_GPU_REQUESTS: Final = r.list_of(
     r.section_of(
-        {
-            "driver": r.read_text,
-            "count": _read_count,
-            "device_ids": _TEXTS,
-            "capabilities": _TEXTS,
-            "options": refused("the device's CDI specification has its options"),
-        }
+        {**_REQUEST_KEYS, "driver": ignored(_BY_CDI, "nvidia"), "capabilities": ignored(_BY_CDI)}
     )
 )
 
@@ -59,7 +62,7 @@ DEVICE_REQUESTS: Final = r.list_of(
 def read_gpus(value: Value) -> Any:
     """Read `gpus`: `all`, or a list of requests."""
     if value.is_list:
-        return DEVICE_REQUESTS(value)
+        return _GPU_REQUESTS(value)
     return [Section(value.location)] if r.one_of("all")(value) else []
 
 

@@ -7,10 +7,13 @@ services:
     image: app
     cap_add: [NET_ADMIN]
     cap_drop: [CHOWN]
+    cgroup: host
     command: a
     configs: [{source: a, target: /b, uid: "1", gid: "1", mode: 0400}]
     cpus: 1
     depends_on: {b: {condition: service_healthy}, missing: {required: false}}
+    device_cgroup_rules: ["c 1:* r"]
+    devices: [{source: /dev/a, target: /dev/b, permissions: r}]
     dns: [192.0.2.1]
     dns_opt: [rotate]
     dns_search: [example.com]
@@ -19,10 +22,12 @@ services:
     environment: [A=1]
     extends: {file: other.yaml, service: base}
     extra_hosts: [a=192.0.2.1]
+    gpus: [{count: 1}]
     group_add: [audio]
     healthcheck: {test: a, interval: 1s, timeout: 1s, retries: 1, start_period: 1s, start_interval: 1s}
     hostname: a
     init: true
+    ipc: host
     isolation: default
     label_file: b.env
     labels: [a=1]
@@ -33,9 +38,11 @@ services:
     memswap_limit: 16m
     networks: {a: {aliases: [a1], driver_opts: {a: "1"}}, b: }
     oom_score_adj: 1
+    pid: host
     pids_limit: 1
     platform: linux/arm64
     ports: [{name: a, target: 1, published: 2, host_ip: 127.0.0.1, protocol: udp, mode: host}]
+    privileged: true
     read_only: true
     restart: always
     scale: 2
@@ -49,6 +56,7 @@ services:
     tmpfs: /a
     tty: true
     ulimits: {nofile: {soft: 1, hard: 2}}
+    userns_mode: host
     volumes:
       - {type: volume, source: a, target: /b, read_only: true, consistency: cached, volume: {nocopy: true, subpath: a, labels: [b=1]}}
       - {type: bind, source: /a, target: /c, bind: {propagation: shared, create_host_path: true, recursive: disabled}}
@@ -59,6 +67,7 @@ services:
   b:
     image: app
     user: a
+    uts: host
     network_mode: host
     healthcheck: {disable: true}
     configs: [d]
@@ -71,12 +80,19 @@ services:
       rollback_config: {parallelism: 2, delay: 1s, failure_action: continue, monitor: 1s, max_failure_ratio: 0.1, order: start-first}
       resources:
         limits: {cpus: 1, memory: 8m, pids: 1}
-        reservations: {cpus: 1, memory: 8m, generic_resources: [{discrete_resource_spec: {kind: a, value: 1}}]}
+        reservations:
+          cpus: 1
+          memory: 8m
+          generic_resources: [{discrete_resource_spec: {kind: a, value: 1}}]
+          devices: [{driver: cdi, device_ids: [a.com/b=c]}, {capabilities: [gpu], count: 1}]
       restart_policy: {condition: none, delay: 1s, max_attempts: 1, window: 1s}
       placement: {constraints: [node.role == worker], preferences: [{spread: node.labels.a}], max_replicas_per_node: 1}
   c:
     image: app
     profiles: [a]
+  d:
+    image: app
+    gpus: [{device_ids: [a]}]
 networks:
   a:
     name: a
