@@ -25,9 +25,12 @@ async def add_platform(env: ImagesEnv, image: ImageRecord, names: Sequence[str])
     The repository's digest references then point to the new index too, and are removed together
     with its last tag.
 
+    A scope keeps only the images of the first name, a digest, and moves no other digest: it could
+    otherwise make a digest point to an image that it has built.
+
     Errors:  NoSpaceLeft, Internal.
     """
-    name = names[-1]
+    name = names[-1 if env.access is None else 0]
     # The lock serializes updates of this tag. `holds` protects the blobs from garbage collection.
     with env.store.named_lock(f"name {name}") as lock, ExitStack() as holds:
         async with lock:
@@ -47,7 +50,8 @@ async def add_platform(env: ImagesEnv, image: ImageRecord, names: Sequence[str])
             }
             digest_prefix = f"{parse_normalized(name).name}@"
             repo_digests = [digest for digest in references if digest.startswith(digest_prefix)]
-            await tag_index(env, index, sorted({*names, *repo_digests}))
+            moved_names = {*names, *repo_digests} if env.access is None else names
+            await tag_index(env, index, sorted(moved_names))
             return image
 
 

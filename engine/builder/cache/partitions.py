@@ -5,9 +5,7 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -30,10 +28,8 @@ class CachePartitions:
 
     async def load(self) -> None:
         """Read the layer records of the partitions on disk."""
-        with suppress(FileNotFoundError):
-            namespaces = os.listdir(self._root)
-            for namespace in namespaces:
-                await self.ensure(namespace).cache.load()
+        for directory in list(self._root.glob("*")):
+            await self.ensure(directory.name).cache.load()
 
     def ensure(self, namespace: str) -> BuildEnv:
         """Return a namespace's environment, creating it if necessary."""

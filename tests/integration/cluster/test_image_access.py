@@ -178,6 +178,20 @@ def test_each_scope_has_its_own_build_cache_and_history(swarm, users, tmp_path):
     assert count_cached(users.shop) == 0
 
 
+def test_scope_exports_and_imports_a_build_cache(users, registry, tmp_path):
+    cache = f"type=registry,ref={registry.host}/shop/cache"
+    dockerfile = (
+        "FROM busybox AS a\nRUN echo ran:$((1+1)) | tee /f\nFROM busybox\nCOPY --from=a /f /\n"
+    )
+    first = build(users.shop, tmp_path, dockerfile, f"--cache-to={cache},mode=max")
+    users.shop.docker("builder", "prune", "--all", "--force")
+
+    second = build(users.shop, tmp_path, dockerfile, f"--cache-from={cache}")
+    foreign = build(users.blog, tmp_path, dockerfile, f"--cache-from={cache}")
+
+    assert ["ran:2" in result.stderr for result in (first, second, foreign)] == [True, False, True]
+
+
 @pytest.mark.parametrize(
     ("instruction", "flag", "entitlement"),
     [

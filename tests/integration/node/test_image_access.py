@@ -334,6 +334,25 @@ async def test_manifest_of_another_repository_cannot_claim_a_stored_blob(
     assert node.harness.on_disk()["partial"] == []
 
 
+async def test_digest_never_points_to_an_image_that_a_scope_has_loaded(
+    node: Node, registry: RegistryServer
+) -> None:
+    node.set_policy(registry.host)
+    images = {
+        architecture: registry.push("both", architecture, [PUBLIC], architecture=architecture)
+        for architecture in ("amd64", "arm64")
+    }
+    digest, name = registry.push_index("both", "1", images), f"{registry.host}/both"
+    bob = node.view("bob")
+    loaded = await load_image(bob, OTHER, f"{name}:1")
+
+    await pull(bob, name, "1", "arm64", LOGIN, keep_other_platforms=True)
+    assert bob.store.resolve_id(f"{name}@{digest}") != loaded
+
+    await pull(bob, name, "1", "amd64", LOGIN, keep_other_platforms=True)
+    assert set(bob.store.find_index(f"{name}:1").images) == {i.config for i in images.values()}
+
+
 async def test_push_sends_the_scopes_own_tag(node: Node, registry: RegistryServer) -> None:
     node.set_policy(registry.host)
     name = f"{registry.host}/pushed:1"
