@@ -172,6 +172,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         swarm.membership.wait_for_status,
         swarm.manager,
         find_digest,
+        lambda: swarm.access.get_policy() is not None,
     )
     app.include_router(swarm_routes.router)
     app.include_router(auth_routes.router)

@@ -33,6 +33,9 @@ _METHODS = frozenset({"GET", "POST", "PUT", "DELETE"})
 _SMALL_BODY_BYTES = 256 << 10
 # Headers that the daemon itself adds to every response.
 _DAEMON_HEADERS = frozenset({b"api-version", b"docker-experimental", b"ostype", b"server", b"date"})
+_NOT_PINNED_WARNING = (
+    "with access control, the daemon does not record an image's digest: use API 1.30 or later"
+)
 _STATUSES_WITHOUT_BODY = frozenset({204, 304})
 _SAFE_PATH_CHARACTERS = "/:@!$&'*+(),;=~"
 
@@ -45,6 +48,7 @@ class ManagerProxyEnv:
     wait_for_status: Callable[[], Awaitable[None]]
     manager: LocalManagerClient
     find_digest: DigestResolver
+    has_policy: Callable[[], bool] = lambda: False
 
 
 class ManagerProxy:
@@ -122,6 +126,10 @@ async def _build_request(
         or is_rollback
     ):
         return ManagerRequest(method, target, headers, await _read_or_stream_body(request)), []
+    if env.has_policy() and not get_principal(request.scope).is_local_root:
+        # The manager has not authorized the request yet, so it must not reach a registry.
+        content = await _read_or_stream_body(request)
+        return ManagerRequest(method, target, headers, content), [_NOT_PINNED_WARNING]
     auth = request.headers.get("x-registry-auth", "")
     body, warnings = await pin_image(await read_body(request), auth, env.find_digest)
     return ManagerRequest(method, target, headers, body), warnings

@@ -151,6 +151,10 @@ async def check_images(
 ) -> list[ImageAdmission]:
     """Return the decision for each image. Equal images with equal credentials are verified once."""
     verifier = await env.open_image_verifier()
+    for change in changes if env.rights is not None else ():
+        reference = parse_image(change.spec)
+        if reference is not None and find_signing_rule(policy, change.spec, verifier.mirrors):
+            await check_user_registry(env, reference)
     deadline_s = asyncio.get_running_loop().time() + TIMEOUT_S
     semaphore = asyncio.Semaphore(_MAX_CONCURRENT_CHECKS)
     results: dict[tuple[Reference, str], asyncio.Task[SignedImage | str]] = {}
@@ -176,6 +180,15 @@ async def check_images(
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(check(change)) for change in changes]
     return [task.result() for task in tasks]
+
+
+async def check_user_registry(env: ClusterEnv, image: Reference) -> None:
+    """Refuse a registry that the user may not make the leader ask. Errors: PermissionDenied."""
+    if (rights := env.rights) is not None:
+        from registry.access import check_registry  # noqa: PLC0415 - off in most clusters
+
+        names = rights.scopes.by_name if rights.cluster.rights else rights.by_scope
+        await check_registry(image.domain, rights, [rights.scopes.by_name[name] for name in names])
 
 
 async def try_verify(

@@ -14,7 +14,14 @@ from api.types.trust import ImageVerdict, TrustMode, TrustPolicy, TrustPolicyRes
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.core.store.transaction import Transaction
-from manager.trust.admission import TIMEOUT_S, ImageAdmission, ImageChange, check_images, try_verify
+from manager.trust.admission import (
+    TIMEOUT_S,
+    ImageAdmission,
+    ImageChange,
+    check_images,
+    check_user_registry,
+    try_verify,
+)
 from manager.trust.core.checks import get_policy, record_check
 from manager.trust.core.findings import describe_older_nodes
 from signatures.core.rules import find_rule, normalize_repository
@@ -98,6 +105,7 @@ async def explain_verdict(env: ClusterEnv, image: str, auth: str) -> ImageVerdic
     )
     if not rule.mode.needs_signature:
         return verdict
+    await check_user_registry(env, reference)
     deadline_s = asyncio.get_running_loop().time() + TIMEOUT_S
     result = await try_verify(verifier, reference, auth, rule, deadline_s)
     if isinstance(result, str):

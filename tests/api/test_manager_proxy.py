@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from fastapi import Request
 from starlette.responses import JSONResponse, Response
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from agent.adapters.manager_http import ManagerHttp
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
@@ -19,9 +20,11 @@ from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
 from api.errors import Conflict
 from api.http.app import Api
 from api.http.bodies import StreamResponse
+from api.http.principals import PRINCIPAL_KEY
 from api.types.nodes import NodeRole
 from api.versions import get_api_version
 from tests.api.served import Client, serve
+from tests.fakes.access import user
 
 SERVING = SwarmStatus(in_swarm=True, role=NodeRole.MANAGER, manager=ManagerPhase.SERVING)
 DIGEST = "sha256:" + "1" * 64
@@ -157,6 +160,31 @@ async def test_image_is_pinned_for_clients_before_api_1_30(
 
     assert json.loads(reply.json()["body"])["TaskTemplate"]["ContainerSpec"]["Image"] == stored
     assert len(reply.json().get("Warnings", ())) == warnings
+
+
+async def test_unauthorized_request_asks_no_registry(manager: FakeManager, tmp_path: Path) -> None:
+    """Under a policy, only the manager knows whether the client may create the service."""
+    http, app = ManagerHttp(tmp_path / "manager.sock"), Api()
+    env = ManagerProxyEnv(lambda: manager.status, wait_for_status, http, find_digest, lambda: True)
+
+    def as_user(inner: ASGIApp) -> ASGIApp:
+        async def serve_as_user(scope: Scope, receive: Receive, send: Send) -> None:
+            scope["state"][PRINCIPAL_KEY] = user("ann")
+            await ManagerProxy(inner, env)(scope, receive, send)
+
+        return serve_as_user
+
+    app.add_forwarder(as_user)
+    body = json.dumps({"TaskTemplate": {"ContainerSpec": {"Image": "app"}}}).encode()
+    async with (
+        serve(manager.app, tmp_path / "manager.sock"),
+        serve(app, tmp_path / "api.sock") as client,
+    ):
+        reply = await client.request("POST", "/v1.29/services/create", body)
+        http.close()
+
+    assert reply.json()["body"] == body.decode()
+    assert "does not record" in reply.json()["Warnings"][0]
 
 
 @pytest.mark.parametrize("chunked", [True, False])

@@ -2,24 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
-import socket
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Final
-from urllib.parse import urlsplit
 
-from api.access.repositories import lists_registry, lists_repository
+from api.access.repositories import lists_repository
 from api.access.rights import Rights
 from api.access.scopes import ScopeIndex
 from api.errors import PermissionDenied
 from api.references import DEFAULT_DOMAIN, Reference
 from api.types.access import AccessScope, Entitlement
 from engine.core.images.namespaces import get_namespace, is_of_one_scope
-from registry.core.auth import is_local_host
-
-_LOOKUP_TIMEOUT_S: Final = 10
+from registry.access import check_registry
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -35,11 +29,6 @@ class ImageAccess:
     scopes: ScopeIndex
     scope_names: frozenset[str] | None
     home: str
-
-    @property
-    def user(self) -> str:
-        """The subject of refusals."""
-        return "the task's scope" if self.rights is None else self.rights.user
 
     @property
     def stack(self) -> str:
@@ -70,36 +59,23 @@ class ImageAccess:
         assert self.rights is not None
         if reference.digest:
             raise PermissionDenied(
-                f"{self.user} cannot name an image {reference.familiar}: "
+                f"{self.rights.user} cannot name an image {reference.familiar}: "
                 "only a pull or a push gives an image a repository's digest"
             )
         scope = self._find_scope(reference)
         if scope is not None:
             self.rights.require("create", "image", scope.stacks[0])
-        elif not self._is_entitled(Entitlement.ALL_IMAGES):
+        elif not self._may_write_any_name(self.rights):
             raise PermissionDenied(
-                f"{self.user} lacks the entitlement '{Entitlement.ALL_IMAGES}', which the image "
-                f"name {reference.familiar_name} needs: begin the name with a stack of the scope, "
-                "or have it added to the scope's Images"
+                f"{self.rights.user} lacks the entitlement '{Entitlement.ALL_IMAGES}', which "
+                f"the image name {reference.familiar_name} needs: begin the name with a stack of "
+                "the scope, or have it added to the scope's Images"
             )
 
     async def check_registry(self, domain: str, insecure_registries: Collection[str]) -> None:
-        """Refuse a registry on the node itself, unless it is configured. Errors: PermissionDenied.
-
-        Other programs listen there too, and trust their clients because they are local.
-        """
-        if (
-            domain == DEFAULT_DOMAIN
-            or domain in insecure_registries
-            or self._is_entitled(Entitlement.DAEMON_REQUESTS)
-            or any(lists_registry(scope, domain) for scope in self._list_scopes())
-        ):
-            return
-        if await _is_local(domain):
-            raise PermissionDenied(
-                f"{self.user} lacks the entitlement '{Entitlement.DAEMON_REQUESTS}', which the "
-                f"registry {domain} needs: it has a local address, and is not in the scope's Images"
-            )
+        """Refuse a local registry, unless it is configured. Errors: PermissionDenied."""
+        if domain not in insecure_registries:
+            await check_registry(domain, self.rights, self._list_scopes())
 
     @cached_property
     def _scope_namespaces(self) -> frozenset[str]:
@@ -117,25 +93,6 @@ class ImageAccess:
                 return self.scopes.by_stack[stack]
         return next((s for s in self._list_scopes() if lists_repository(s, reference)), None)
 
-    def _is_entitled(self, entitlement: Entitlement) -> bool:
-        if self.rights is None:
-            return False
+    def _may_write_any_name(self, rights: Rights) -> bool:
         stacks = [""] if self.scope_names is None else [s.stacks[0] for s in self._list_scopes()]
-        return any(self.rights.is_entitled(entitlement, stack) for stack in stacks)
-
-
-async def _is_local(domain: str) -> bool:
-    """Return whether a registry has a loopback or link-local address, or its lookup hangs."""
-    try:
-        host = urlsplit(f"//{domain}").hostname or ""
-        if is_local_host(host):
-            return True
-        async with asyncio.timeout(_LOOKUP_TIMEOUT_S):
-            addresses = await asyncio.get_running_loop().getaddrinfo(
-                host, None, type=socket.SOCK_STREAM
-            )
-    except (TimeoutError, ValueError):
-        return True
-    except OSError:  # behind a proxy, the node need not know the name
-        return False
-    return any(is_local_host(str(address[0]).partition("%")[0]) for *_, address in addresses)
+        return any(rights.is_entitled(Entitlement.ALL_IMAGES, stack) for stack in stacks)

@@ -42,6 +42,7 @@ SHOP = AccessScope(
     Ports=["8000-8099"],
     VaultPaths=["secret/data/shop/*"],
     HostPaths=["/srv/shop:ro"],
+    Images=["reg.test/*"],
     Networks=["proxy"],
     Secrets=["shared"],
     Volumes=["uploads"],

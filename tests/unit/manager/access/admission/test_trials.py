@@ -4,7 +4,7 @@ import pytest
 
 from api.access.principal import SYSTEM
 from manager.cluster.services.revisions import roll_back_to_revision
-from manager.trust.policy import apply_policy
+from manager.trust.policy import apply_policy, explain_verdict
 from tests.trust_policies import policy
 from tests.unit.manager.access.admission.harness import container, mount, refused, vault
 
@@ -32,6 +32,18 @@ def test_refused_write_asks_no_registry(teams, registry):
         with refused("host-paths"):
             write()
     assert len(registry.requests) == 2
+
+
+def test_leader_asks_no_local_registry_for_a_scope(teams, registry):
+    teams.call(apply_policy(teams.env, policy({"*": "warn release"})))
+    image = "localhost:5000/web:1"
+
+    with refused("daemon-requests"):
+        teams.create("alice", "shop_web", container(Image=image))
+    with refused("daemon-requests"):
+        teams.call(explain_verdict(teams.env_of("alice"), image, ""))
+
+    assert registry.requests == []
 
 
 def test_refused_deploy_does_not_read_vault(teams):
