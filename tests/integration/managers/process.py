@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from api.access.principal import SYSTEM, Principal, encode_principal
 from tests.ports import free_port
 
 _READY_TIMEOUT_S = 20.0
@@ -111,11 +112,15 @@ class ManagerProcess:
         assert startup.get("ready"), startup
         return startup
 
-    def request(self, method: str, target: str, content: Any = None) -> ManagerResponse:
+    def request(
+        self, method: str, target: str, content: Any = None, *, principal: Principal = SYSTEM
+    ) -> ManagerResponse:
         """Send one request, with `content` as its JSON body unless it is None."""
         connection = _UnixConnection(self.socket)
         try:
             headers = {} if content is None else {"Content-Type": "application/json"}
+            if principal is not SYSTEM:  # as a daemon reports its client
+                headers["Skep-Principal"] = encode_principal(principal)
             body = None if content is None else json.dumps(content)
             connection.request(method, target, body, headers)
             response = connection.getresponse()

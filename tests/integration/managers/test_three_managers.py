@@ -7,6 +7,7 @@ import json
 from typing import Any
 
 from api.swarm_errors import InvalidJoinToken
+from tests.fakes.access import user
 from tests.integration.managers.conftest import MakeManager, is_settled
 from tests.integration.managers.joining import get_certificate, join
 from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
@@ -272,3 +273,23 @@ def test_one_of_two_managers_leaves_and_the_other_keeps_serving(
 
     assert 201 == _create_secret(second, "x").status
     assert is_settled(second, 1)
+
+
+def test_manager_that_restarts_without_a_leader_keeps_the_last_policy(
+    three: list[ManagerProcess],
+) -> None:
+    def get_backup_status() -> int:
+        return last.request("GET", "/cluster/backup", principal=user("ann@host")).status
+
+    *others, last = three
+    assert get_backup_status() == 200
+    policy = {"Grants": [{"User": "unix:ann", "Role": "viewer", "Scope": "*"}]}
+    assert others[0].request("POST", "/cluster/access", policy).status == 200
+    wait_until(lambda: get_backup_status() == 403)
+    for manager in others:
+        manager.kill()
+
+    last.stop()
+    last.start()
+
+    assert get_backup_status() == 403

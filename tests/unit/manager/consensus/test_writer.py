@@ -119,6 +119,17 @@ async def test_commit_index_is_written_only_with_the_next_batch(harness: WriterH
     assert 1 == harness.log.hard_state.commit
 
 
+async def test_commit_index_is_written_on_request(harness: WriterHarness) -> None:
+    harness.writer.put(storage_append(entry(1)))
+    await harness.settle()
+    harness.writer.put(storage_append(state=HardState(term=1, vote=1, commit=1)))
+
+    harness.writer.store_commit_index()
+    await harness.settle()
+
+    assert harness.log.hard_state.commit == 1
+
+
 async def test_response_without_a_write_waits_for_earlier_writes(
     harness: WriterHarness,
 ) -> None:

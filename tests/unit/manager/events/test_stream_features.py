@@ -10,6 +10,8 @@ import pytest
 from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
+from api.access.rights import Rights
+from api.types.access import AccessPolicy, AccessScope, Grant
 from api.types.cluster_events import BOOKMARK, ClusterEvent
 from api.types.nodes import DrainRequest
 from manager.core.rollout.machine import RolloutCommand
@@ -18,6 +20,7 @@ from manager.events.core.filters import EventFilter
 from manager.events.core.query import StreamQuery
 from manager.events.env import EventsEnv
 from manager.events.stream import ClusterEventStream, find_start
+from tests.fakes.access import build_rights
 from tests.unit.manager.autoscale.simulation import QUERY, stack_spec
 from tests.unit.manager.stacks.harness import BROKEN, CANARY, Shop, service, stack
 
@@ -32,7 +35,9 @@ def shop() -> Iterator[Shop]:
     cluster.close()
 
 
-def read_events(shop: Shop, since_ns: int, **filters: str) -> list[ClusterEvent]:
+def read_events(
+    shop: Shop, since_ns: int, rights: Rights | None = None, **filters: str
+) -> list[ClusterEvent]:
     async def read_barrier() -> None:
         pass
 
@@ -43,7 +48,7 @@ def read_events(shop: Shop, since_ns: int, **filters: str) -> list[ClusterEvent]
         env = EventsEnv(shop.leader.store, read_barrier, open_stream, shop.clock)
         query = StreamQuery(
             start=find_start(env, "", since_ns),
-            event_filter=EventFilter({key: [value] for key, value in filters.items()}),
+            event_filter=EventFilter({key: [value] for key, value in filters.items()}, rights),
             follow=False,
             principal=SYSTEM,
         )
@@ -108,3 +113,20 @@ def test_scaling_decision_follows_the_update_of_its_service(shop: Shop) -> None:
     assert (update.Action, update.Attributes["replicas.new"]) == ("update", "5")
     assert (decision.Action, decision.Service) == ("autoscale", "shop_db")
     assert decision.Attributes["reason"] == "query: 42 in all, target 10 per task"
+
+
+@pytest.mark.parametrize("kind", ["service", "task", "stack"])
+def test_reader_gets_only_the_events_of_its_scope(shop: Shop, kind: str) -> None:
+    names = ("shop", "shop2", "sho")
+    policy = AccessPolicy(
+        Scopes=[AccessScope(Name=name) for name in names],
+        Grants=[Grant(User=name, Role="viewer", Scope=name) for name in names],
+    )
+    since_ns = shop.clock.now_ns()
+    shop.deploy(stack(service("web", labels=CANARY), service("db", "v2")))
+    everything = read_events(shop, since_ns, type=kind)
+
+    seen = [read_events(shop, since_ns, build_rights(policy, name), type=kind) for name in names]
+
+    assert everything
+    assert [len(events) for events in seen] == [len(everything), 0, 0]

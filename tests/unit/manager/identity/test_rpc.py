@@ -17,6 +17,7 @@ from api.types.secrets import SecretReference, SecretSpec
 from api.types.stacks import NAMESPACE_LABEL
 from api.types.tasks import TaskSpec, TaskState, TaskStatus
 from manager.core.objects.secret import Secret
+from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.identity import rpc
 from manager.identity.core.audiences import TokenRefused
@@ -83,6 +84,16 @@ async def test_token_names_its_task_and_verifies_with_the_published_keys(
         "node": "host-w1",
         "node_id": "w1",
     }
+
+
+async def test_token_names_the_owner_of_the_service_as_its_stack(cluster: SmallCluster) -> None:
+    await cluster.store.update(lambda tx: tx.services.create(Service(id="s1", owner="blog")))
+
+    response = await request_token(cluster, TASK)
+
+    keys = KeySet.import_key_set(build_key_set(cluster.store.view()))
+    claims = jwt.decode(response.token, keys, ["RS256"]).claims
+    assert (claims["stack"], claims["sub"]) == ("blog", "service:blog:shop_web")
 
 
 @pytest.mark.parametrize(

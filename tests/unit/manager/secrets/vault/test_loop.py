@@ -18,6 +18,7 @@ from manager.cluster.secrets_and_configs import remove_object
 from manager.cluster.services.update import roll_back_service, update_service
 from manager.cluster.tasks.render import to_api
 from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
 from manager.secrets.metrics import build_secret_gauges
 from manager.secrets.queries import list_history
 from manager.secrets.rollback import roll_back_secret_or_config
@@ -68,6 +69,23 @@ def test_change_arrives_within_the_interval(cluster: Cluster, offset_s: float) -
     cluster.wait(INTERVAL_S)
 
     assert get_values(cluster) == [2, 2]
+
+
+def test_owner_is_the_identity_that_reads_and_outlasts_a_sync(cluster: Cluster) -> None:
+    def set_owners(tx: Transaction) -> None:
+        for secret in tx.secrets:
+            tx.secrets.update(replace(secret, owner="shop"))
+
+    cluster.call(cluster.env.store.update(set_owners))
+    cluster.wait(INTERVAL_S)
+    cluster.leader.vault.reads.clear()
+    put_pair(cluster, 2)
+
+    cluster.wait(2 * INTERVAL_S)
+
+    assert get_values(cluster) == [2, 2]
+    assert {stack for _, stack, _ in cluster.leader.vault.reads} == {"shop"}
+    assert {secret.owner for secret in cluster.view.secrets} == {"shop"}
 
 
 def test_pair_reaches_the_service_in_one_update(cluster: Cluster) -> None:
