@@ -67,7 +67,7 @@ def _diagnose(api: ApiClient) -> list[str]:
         cluster = api.get("/cluster/status", ClusterStatusView)
         problems += diagnose_managers(cluster)
         problems += _diagnose_gateway(api) + _diagnose_secrets(api) if cluster.HasQuorum else []
-    return problems + [f"network: {difference}" for difference in _get_network_differences(api)]
+    return problems + _diagnose_networks(api)
 
 
 def _diagnose_data_root(api: ApiClient, data_root: str) -> list[str]:
@@ -94,6 +94,16 @@ def _diagnose_secrets(api: ApiClient) -> list[str]:
     except ErrorResponse as error:
         # A manager of an older version has no overview.
         return [] if error.http_status == 404 else [f"secrets: {error.message}"]
+
+
+def _diagnose_networks(api: ApiClient) -> list[str]:
+    try:
+        return [f"network: {difference}" for difference in _get_network_differences(api)]
+    except ErrorResponse as error:
+        if error.http_status != 403:
+            raise
+        print_warning(f"the networks are not checked: {error.message}")
+        return []
 
 
 def _get_network_differences(api: ApiClient) -> list[str]:

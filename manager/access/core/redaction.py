@@ -52,7 +52,7 @@ def _restore(sent: Any, stored: Any) -> Any:
         return [_restore(item, by_target.get(getattr(item, "Target", None))) for item in sent]
     if not isinstance(sent, Struct):
         return sent
-    fields = {}
+    fields: dict[str, object] = {}
     for name in sent.__struct_fields__:
         value, original = getattr(sent, name), getattr(stored, name, None)
         if name == "Env" and isinstance(sent, ContainerSpec):

@@ -27,8 +27,8 @@ services:
     configs: [settings]
     stop_grace_period: 0s
     deploy: {{update_config: {{monitor: 100ms}}}}
-secrets: {{key: {{file: data}}}}
-configs: {{settings: {{file: data}}}}
+secrets: {{key: {{file: password}}}}
+configs: {{settings: {{file: password}}}}
 """
 POLICY = AccessPolicy(
     Scopes=[AccessScope(Name="web"), AccessScope(Name="web2")],
@@ -56,7 +56,7 @@ def users(swarm: Cluster) -> Users:
         users = Users(*pool.map(lambda name: log_in(follower, name), ("dev", "ops", "rival")))
     path = follower.root / "stack.yml"
     path.write_text(STACK_FILE)
-    path.with_name("data").write_text(PASSWORD)
+    path.with_name("password").write_text(PASSWORD)
     flags = ("stack", "deploy", "--detach", "--resolve-image", "never", "-c", str(path))
     users.dev.skep(*flags, "web")
     users.rival.docker(*flags, "web2")
