@@ -88,6 +88,10 @@ class RoleCheck:
         match operation.reach:
             case Reach.PUBLIC | Reach.SELF:
                 pass
+            case Reach.ADMIN if operation.name == "PluginInspect":
+                # `docker inspect NAME` goes on to secrets and configs only after these words.
+                purpose = f"'{verb} {kind}' (not supported for other users)"
+                raise AdminRequired(rights.user, purpose)
             case Reach.ADMIN:
                 raise AdminRequired(rights.user, f"'{verb} {kind}' ({operation.name})")
             case Reach.CLUSTER:

@@ -21,8 +21,6 @@ MAPS_WITH_CREDENTIALS: Final = ("Labels", "Options")
 
 # The path of a webhook's address is often its only credential.
 _WEBHOOK_LABELS: Final = frozenset({"skep.rollout.notify", "skep.rollout.webhook"})
-# Skep's labels only name secrets, and Traefik must read its own labels as a viewer.
-_PLAIN_PREFIXES: Final = ("skep.", "traefik.")
 _CREDENTIAL_KEY: Final = re.compile(
     r"(?:password|passwd|secret|token|credentials?|(?:api|access|secret)[-_.]?key)\Z", re.IGNORECASE
 )
@@ -80,6 +78,9 @@ def hide_credentials(values: Mapping[str, str]) -> dict[str, str]:
 
 def is_credential(key: str, value: str) -> bool:
     """Return whether the key or the value of a label or an option suggests a credential."""
+    if key.startswith("traefik."):  # Traefik must be able to read its labels as a viewer
+        return False
     if key in _WEBHOOK_LABELS or _CREDENTIAL_VALUE.search(value):
         return True
-    return not key.startswith(_PLAIN_PREFIXES) and _CREDENTIAL_KEY.search(key) is not None
+    # Skep's labels hold the names of secrets, not their values.
+    return not key.startswith("skep.") and _CREDENTIAL_KEY.search(key) is not None

@@ -22,7 +22,10 @@ async def inspect_swarm(env: ClusterEnv) -> Swarm:
     swarm = to_swarm(get_cluster(env.store.view().clusters))
     if env.rights is None:
         return swarm
-    return env.redactor.hide(replace(swarm, JoinTokens=JoinTokens()), "cluster", "")
+    from api.access.redaction import HIDDEN  # noqa: PLC0415 - off in most clusters
+
+    tokens = JoinTokens(Worker=HIDDEN, Manager=HIDDEN)
+    return env.redactor.hide(replace(swarm, JoinTokens=tokens), "cluster", "")
 
 
 async def describe_swarm(env: ClusterEnv) -> SwarmInfo:

@@ -90,6 +90,7 @@ def test_commands_show_only_the_users_stack(users: Users, swarm: Cluster) -> Non
             "docker network ls",
             "docker network inspect --verbose web_default",
             "docker secret ls",
+            "docker inspect web_key",
             "docker config ls",
             "skep stack ls",
             "skep secret usage",

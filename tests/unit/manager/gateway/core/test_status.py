@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from api.types.gateway import GatewayReport
 from api.types.gateway_status import RouteStatus
+from manager.access.core.view import ScopedView
 from manager.cluster.metrics import build_certificate_gauge
 from manager.cluster.services.remove import remove_service
 from manager.core.dispatcher.node_status import mark_down
@@ -51,6 +52,18 @@ async def test_problems_of_nodes_that_are_down_removed_or_without_gateway_are_le
         await remove_service(cluster.env, service_id)
         await cluster.until(lambda: not cluster.services.cluster.node("w1").gateway_networks)
         assert build_gateway_status(cluster.services.store.view(), reports, NOW_NS).Problems == []
+
+
+async def test_scope_sees_no_problems_of_other_scopes_routes():
+    async with https_cluster() as cluster:
+        service_id = await cluster.services.create(https_spec("a.test", None))
+        await cluster.until(lambda: cluster.services.cluster.node("w1").gateway_networks)
+        reports = {"w1": GatewayReport(problem=f"service {service_id}: a.test; it is not served")}
+        view = cluster.services.store.view()
+
+    assert len(build_gateway_status(view, reports, NOW_NS).Problems) == 1
+    scoped = build_gateway_status(ScopedView(view.state, {"web"}), reports, NOW_NS)
+    assert (scoped.Routes, scoped.Problems) == ([], [])
 
 
 async def test_follower_reports_that_node_problems_are_unknown():
