@@ -6,8 +6,10 @@ from typing import Any
 
 import msgspec
 
+from api.access.control import AccessControl
+from api.http.enforcer import PolicyEnforcer
 from api.types.access import AccessPolicy
-from manager.access.source import ManagerAccess
+from manager.access.source import StoreAccessSource
 from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.routes.app import ManagerHttpApi
@@ -25,11 +27,13 @@ class ScopedApp:
 
     def __init__(self, cluster: SmallCluster) -> None:
         self.store = cluster.store
-        access = ManagerAccess.create()
-        access.source.store = cluster.store
-        self._app = ManagerHttpApi(FakeLeadership(), FakeLeader(), cluster.store, access.control)
+        source = StoreAccessSource()
+        source.store = cluster.store
+        enforcer = PolicyEnforcer(source, source.find_owner)
+        access = AccessControl(enforcer)
+        self._app = ManagerHttpApi(FakeLeadership(), FakeLeader(), cluster.store, access)
         self._app.state.cluster_env = cluster.env
-        self._app.state.enforcer = access.enforcer
+        self._app.state.enforcer = enforcer
         for routes in ROUTES:
             self._app.include_router(routes.router)
 

@@ -42,6 +42,8 @@ POLICY = AccessPolicy(
 
 @dataclass(frozen=True)
 class Users:
+    """A deployer and an operator of `web`, and a deployer of `web2`."""
+
     dev: UserClient
     ops: UserClient
     rival: UserClient
