@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from typing import Final
 
+from starlette.requests import ClientDisconnect, Request
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from api.access.control import AccessControl, PageNotFound
@@ -13,8 +15,11 @@ from api.access.operation import Reach
 from api.access.principal import Principal, PrincipalKind
 from api.access.table import find_operation
 from api.errors import TooManyFailures
+from api.http.bodies import read_body, replay_body
 from api.http.principals import get_principal
 
+MAX_PUBLIC_BODY_BYTES: Final = 128 << 10
+_BODY_TIMEOUT_S: Final = 30.0
 _UNVERIFIED_BY_LISTENER: Final = frozenset(
     {PrincipalKind.UNAUTHENTICATED, PrincipalKind.TOKEN, PrincipalKind.LOGIN}
 )
@@ -33,17 +38,21 @@ class AuthenticationGate:
         self._failures = FailureLimiter()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve one request. Errors: Unauthenticated, TooManyFailures, PageNotFound."""
-        if scope["client"] is not None:
-            principal = get_principal(scope)
-            if principal.kind in _UNVERIFIED_BY_LISTENER:
-                await self._check(principal, scope["method"], scope["path"])
+        """Serve one request. Errors: Unauthenticated, PageNotFound, BodyTooLarge."""
+        if scope["client"] is not None and self._is_unknown(principal := get_principal(scope)):
+            await self._require_public(principal, scope["method"], scope["path"])
+            receive = await _buffer_body(scope, receive)
         await self._app(scope, receive, send)
 
-    async def _check(self, principal: Principal, method: str, path: str) -> None:
+    def _is_unknown(self, principal: Principal) -> bool:
         authorizer = self._access.authorizer
-        if authorizer is None or authorizer.is_authenticated(principal):
-            return
+        return (
+            principal.kind in _UNVERIFIED_BY_LISTENER
+            and authorizer is not None
+            and not authorizer.is_authenticated(principal)
+        )
+
+    async def _require_public(self, principal: Principal, method: str, path: str) -> None:
         match = find_operation(method, path)
         if match is None:
             raise PageNotFound
@@ -58,3 +67,13 @@ class AuthenticationGate:
                 raise
         async with self._access.check(principal, method, path):
             pass  # the check raises the refusal, and records it
+
+
+async def _buffer_body(scope: Scope, receive: Receive) -> Receive:
+    """Read a login's body here, so that a slow client holds no connection to the manager."""
+    try:
+        async with asyncio.timeout(_BODY_TIMEOUT_S):
+            body = await read_body(Request(scope, receive), MAX_PUBLIC_BODY_BYTES)
+    except TimeoutError:
+        raise ClientDisconnect from None
+    return replay_body(body, receive)

@@ -32,7 +32,7 @@ class LoginContext:
     """A context in Docker's directory, which need not exist."""
 
     def __init__(self, config_dir: Path, name: str) -> None:
-        """Errors: InvalidArgument if Docker would not accept the name."""
+        """Locate the context. Errors: InvalidArgument if Docker would refuse its name."""
         if name == DEFAULT_CONTEXT or not _NAME.fullmatch(name):
             raise InvalidArgument(
                 f'a login cannot use the context "{name}": name one with --context'

@@ -26,6 +26,7 @@ from api.access.failures import BURST
 from api.access.request import OwnedObject
 from api.http import server_tls
 from api.http.app import Api
+from api.http.authentication import MAX_PUBLIC_BODY_BYTES
 from api.http.bodies import JsonResponse
 from api.http.enforcer import PolicyEnforcer
 from api.http.listeners import ListenerAccess, TcpAddress, listen
@@ -289,6 +290,21 @@ async def test_wrong_tokens_are_limited_and_the_valid_one_still_works(
     assert [reply["status"] for reply in (*wrong, valid)] == [401] * BURST + [429, 200]
     assert 0 < int(wrong[-1]["wait"]) <= 3600
     assert port.forwarded == ["/version"]
+
+
+async def test_unknown_client_cannot_send_a_large_body(open_port) -> None:
+    port = await open_port()
+
+    def post(connection: http.client.HTTPConnection) -> int:
+        connection.request(
+            "POST", "/cluster/access/login", iter([bytes(MAX_PUBLIC_BODY_BYTES + 1)])
+        )
+        return connection.getresponse().status
+
+    with closing(await port.connect(port.create_client())) as connection:
+        status = await asyncio.to_thread(post, connection)
+
+    assert (status, port.forwarded) == (413, [])
 
 
 async def test_changed_files_are_loaded_while_open_connections_continue(

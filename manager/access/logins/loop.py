@@ -13,7 +13,7 @@ INTERVAL_S: Final = 300.0
 
 
 async def remove_expired_credentials(store: ReplicatedStore, clock: Clock) -> None:
-    """Remove them at regular intervals, until cancelled."""
+    """Remove expired credentials at regular intervals, until cancelled."""
     while True:
         now_s = store.now_ns() // NS_PER_S
         credentials = (stored.credential for stored in store.view().credentials.scan())

@@ -128,7 +128,7 @@ def revoke_credential(tx: Transaction, credential: Credential) -> None:
 
 
 def remove_credentials(tx: Transaction, credentials: Iterable[Credential]) -> None:
-    """Remove those of the credentials that still exist."""
+    """Remove credentials; skip any that no longer exist."""
     for credential in credentials:
         if credential.ID in tx.credentials:
             tx.credentials.remove(credential.ID)

@@ -97,8 +97,8 @@ def find_revocable_credential(tx: Transaction, caller: Caller, prefix: str) -> C
 def _authorize_own_token(tx: Transaction, caller: Caller, spec: TokenSpec) -> Login:
     if not caller.credential_id:
         raise InvalidArgument(
-            "only a user who has logged in has own tokens: an administrator can name a user with "
-            "--user"
+            "this client has not logged in, so it can have no token: an administrator can create "
+            "one for a user with --user"
         )
     found = find_valid_credential(tx, caller.credential_id)
     if found is None:
