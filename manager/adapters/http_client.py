@@ -31,6 +31,7 @@ async def request(
     *,
     form: Mapping[str, str] | None = None,
     credentials: HttpCredentials = NO_CREDENTIALS,
+    proxy: str = "",
 ) -> tuple[int, bytes]:
     """Send a request with `payload` as JSON, or with `form`; return the status and body.
 
@@ -53,6 +54,7 @@ async def request(
                 headers=credentials.headers,
                 ssl=context or True,
                 allow_redirects=False,
+                proxy=proxy or None,
             ) as response,
         ):
             return response.status, await _read_body(response)
@@ -66,6 +68,8 @@ async def request(
 
 
 def _describe(error: Exception) -> str:
+    if isinstance(error, aiohttp.ClientHttpProxyError):
+        return f"the proxy answered with status {error.status}"
     if isinstance(error, OSError) and error.errno and not isinstance(error, ssl.SSLError):
         return os.strerror(error.errno)
     return f"invalid address or answer ({type(error).__name__})"

@@ -27,8 +27,10 @@ def admit_user(
 ) -> User:
     """Create or update a token's user. Errors: InvalidIdToken, UserRefused."""
     _use_token(tx, token)
-    _require_grant(policy, claimed)
     user = _find_by_subject(tx, claimed)
+    if user is not None and user.Name != claimed.name:
+        _check_rename(policy, user.Name, claimed.name)
+    _require_grant(policy, claimed)
     namesake = find_user(tx, claimed.name)
     if namesake is not None and (user is None or namesake.ID != user.ID):
         raise UserRefused(
@@ -52,6 +54,15 @@ def record_refused_login(tx: Transaction, claimed: ProviderUser, token: IdToken)
     _use_token(tx, token)
     save_user(tx, replace(user, Groups=claimed.groups))
     return True
+
+
+def _check_rename(policy: AccessPolicy, old_name: str, new_name: str) -> None:
+    """Refuse to free a name that has grants, which the next account with that name would get."""
+    if any(grant.User == old_name for grant in policy.Grants):
+        raise UserRefused(
+            f"{old_name} is now called {new_name}, but has grants under the old name: an "
+            "administrator must move them to the new name"
+        )
 
 
 def _require_grant(policy: AccessPolicy, claimed: ProviderUser) -> None:

@@ -68,6 +68,17 @@ async def test_next_login_replaces_the_name_and_groups_of_the_same_user(cluster:
     assert cluster.store.view().credentials.count(user=user.ID) == 2
 
 
+async def test_name_with_grants_is_not_freed_by_a_rename(cluster: SmallCluster) -> None:
+    grant = Grant(User="corp:alice", Role="admin", Scope="*")
+    await apply_policy(cluster.env, replace(POLICY, Grants=[*POLICY.Grants, grant]), Requester())
+    await log_in(cluster)
+
+    with pytest.raises(PermissionDenied, match="has grants under the old name"):
+        await log_in(cluster, preferred_username="alicia")
+
+    assert [user.Name for user in list_users(cluster)] == ["corp:alice"]
+
+
 @pytest.mark.parametrize("name", ["alice", "Alice"])
 async def test_other_subject_gets_a_name_only_once_its_user_is_removed(
     cluster: SmallCluster, name: str
