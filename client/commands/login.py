@@ -51,7 +51,7 @@ def _add_login_arguments(parser: argparse.ArgumentParser) -> None:
         "--flow",
         choices=("browser", "device"),
         default="",
-        help="log in at the provider in a browser on this machine, or by a code on any",
+        help="browser: log in at the provider on this machine; device: confirm a code on any",
     )
     proof.add_argument(
         "--id-token-file",
