@@ -65,8 +65,12 @@ class ControlService:
     async def _info(self, _: wire.InfoRequest, __: Call) -> wire.InfoResponse:
         return wire.InfoResponse(buildkitVersion=get_builder_version(self._env))
 
-    async def _solve(self, request: wire.SolveRequest, _: Call) -> wire.SolveResponse:
+    async def _solve(self, request: wire.SolveRequest, call: Call) -> wire.SolveResponse:
         """Run a build to completion. Resetting the call cancels the build."""
+        if call.access is not None:
+            names = (exporter.Attrs.get("name") for exporter in request.Exporters)
+            outputs = [exporter.Type for exporter in request.Exporters]
+            call.access.annotate(name=",".join(filter(None, names)), outputs=outputs)
         build = self._builds.start(request)
         outcome: dict[str, str] | Status = Status(code=CANCELLED, message=CANCELED)
         try:

@@ -60,6 +60,7 @@ class BuildKitServer:
                 if method == SESSION_METHOD:  # a session tunneled through this call
                     await state.sessions.serve(SessionTunnel(call), call.headers, peer.check)
                     return
+                call.access = request
                 env = peer.restrict(self._env, request)
                 if (builds := _ensure_builds(env, state)) not in tracked:
                     tracked.add(builds)

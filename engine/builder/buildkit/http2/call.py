@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from api.access.request import AccessRequest
 from api.errors import InvalidArgument, SkepError, Unavailable
 from engine.builder.buildkit.http2.messages import MessageReader, pack_message
 from process.notifier import Notifier
@@ -22,13 +23,15 @@ Headers = Sequence[tuple[str, str]]
 class Call:
     """A gRPC call, on the client or the server side. `headers` are the request headers.
 
-    The connection calls `end_stream`, if it is set, once it has sent all of `unsent`.
+    The connection calls `end_stream`, if it is set, once it has sent all of `unsent`. A server sets
+    `access` to the call's entry in the access check.
     """
 
     def __init__(self, connection: Http2Connection, stream_id: int, headers: Headers) -> None:
         self._connection = connection
         self.stream_id = stream_id
         self.headers = headers
+        self.access: AccessRequest | None = None
         self.unsent = bytearray()
         self.end_stream: Callable[[], None] | None = None
         self._reader = MessageReader(MESSAGE_LIMIT_BYTES)
