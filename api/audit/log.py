@@ -48,7 +48,7 @@ class AuditLog:
 
     def begin(self, request: AccessRequest) -> None:
         """Prepare the record of an allowed request, if it needs one. Errors: AuditLogFull."""
-        if not is_recorded(request.operation):
+        if not is_recorded(request):
             return
         if self._requests.is_full and not request.principal.is_local_root:
             raise AuditLogFull(self._node)

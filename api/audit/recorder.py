@@ -86,8 +86,12 @@ class AuditRecorder:
         processes = (self._env.process, *other_processes)
         series = [files for name in processes for files in list_series(self._env.directory, name)]
         page = await search_files(series, parse_query(arguments))
-        page.Warnings.extend(() if self._log is None else self._log.list_problems())
+        page.Warnings.extend(self.list_problems())
         return page
+
+    def list_problems(self) -> list[str]:
+        """Return the reasons why records of this process are not in its files."""
+        return [] if self._log is None else self._log.list_problems()
 
     async def close(self) -> None:
         """Write the remaining records."""

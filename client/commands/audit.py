@@ -31,7 +31,7 @@ _FILTERS: dict[str, tuple[str, tuple[str, ...] | None]] = {
 }
 # The verb and the kind say all about these operations, so the table omits their names.
 _EXECS = ("ContainerExec", "ExecStart")
-_PLAIN_SUFFIXES = ("Create", "Update", "Delete", "Logs", "List", "Inspect", "Control")
+_PLAIN_SUFFIXES = ("Create", "Update", "Delete", "Logs", "List", "Control")
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:

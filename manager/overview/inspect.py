@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 
 from api.types.overview import Overview
 from manager.access.core.state import get_access_policy
@@ -15,7 +16,9 @@ from manager.overview.core.overview import Observations, build_overview
 from manager.trust.admission import list_mirrors
 
 
-async def inspect_cluster(env: ClusterEnv, manager: ManagerEnv, *, is_stale: bool) -> Overview:
+async def inspect_cluster(
+    env: ClusterEnv, manager: ManagerEnv, *, is_stale: bool, audit_problems: Sequence[str]
+) -> Overview:
     """Return the cluster's problems and changes. `is_stale`: no leader has confirmed the state."""
     status = await get_cluster_status(manager)
     monitor = env.rollout_monitor()
@@ -26,6 +29,7 @@ async def inspect_cluster(env: ClusterEnv, manager: ManagerEnv, *, is_stale: boo
         voters=[Voter(m.Hostname or m.NodeID, m.IsReachable) for m in status.Members if m.IsVoter],
         autoscalers=list_autoscalers(env),
         gateway_reports=None if monitor is None else dict(monitor.reports.latest),
+        audit_problems=audit_problems if env.rights is None else (),
         registry_mirrors=await list_mirrors(env),
         provider_failures={p.Name: env.id_tokens.get_failure(p) for p in providers},
     )

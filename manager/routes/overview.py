@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from fastapi import APIRouter, Request
 
+from api.audit.recorder import AuditRecorder
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
 from api.types.overview import Overview
@@ -18,4 +19,8 @@ router = APIRouter()
 async def get_overview(request: Request, env: Cluster, manager: Manager) -> JsonResponse:
     """List what is wrong in the cluster, and what is changing. Works without a leader."""
     is_stale = request.scope["state"].get(IS_STALE_KEY, False)
-    return JsonResponse(await inspect_cluster(env, manager, is_stale=is_stale))
+    recorder: AuditRecorder | None = getattr(request.app.state, "audit", None)
+    problems = [] if recorder is None else recorder.list_problems()
+    return JsonResponse(
+        await inspect_cluster(env, manager, is_stale=is_stale, audit_problems=problems)
+    )

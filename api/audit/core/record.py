@@ -13,6 +13,7 @@ from api.access.principal import Principal, PrincipalKind
 from api.access.request import AccessRequest, AccessResult, Annotations, Detail, OwnedObject
 from api.audit.core.details import find_labelled_stack, find_requested_name, list_details
 from api.audit.core.outcome import Outcome
+from api.audit.core.selection import get_verb
 from api.errors import PermissionDenied
 from api.ids import short_id
 from api.types.audit import AuditRecord
@@ -48,8 +49,7 @@ def build_record(
         From=_bound(_get_origin(principal)),
         Node=node,
         Operation=operation.name,
-        # The table asks only for `control`, so that an operator may scale.
-        Verb="update" if operation.name == "ServiceUpdate" else operation.action,
+        Verb=get_verb(request),
         Kind=operation.resource,
         Object=_bound(name),
         ObjectID=_bound(owned.id if owned.id != name else ""),

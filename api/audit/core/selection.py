@@ -5,22 +5,34 @@ from __future__ import annotations
 from typing import Final
 
 from api.access.operation import Operation, Reach, Server, Transfer
-from api.access.request import AccessResult
+from api.access.request import AccessRequest, AccessResult
 
 _PLAIN_READS: Final = frozenset({"list", "inspect", "watch", "use"})
 _GRPC: Final = Server.BUILDKIT | Server.BUILD_CLIENT
-_ALWAYS: Final = frozenset({"ControlSolve", "ControlPrune", "SwarmInspect"})
-"""The gRPC calls that stand for a build and a prune, and a read that shows join tokens."""
+_ALWAYS: Final = frozenset({"ControlSolve", "ControlPrune"})
+"""The gRPC calls that stand for a build and a prune."""
 _AUXILIARY: Final = frozenset(
     {"ContainerExec", "ExecResize", "ContainerResize", "ContainerArchiveInfo", "Session"}
 )
 """These only prepare or accompany a request that is recorded."""
 
 
-def is_recorded(operation: Operation) -> bool:
-    """Return whether allowed requests for an operation are recorded. Refused ones always are."""
+def get_verb(request: AccessRequest) -> str:
+    """Return a record's verb. For two operations, the table has only the least right needed."""
+    match request.operation.name:
+        case "ServiceUpdate":
+            return "update"
+        case "SwarmInspect" if request.rights is None:  # an administrator gets the join tokens
+            return "reveal"
+        case _:
+            return request.operation.action
+
+
+def is_recorded(request: AccessRequest) -> bool:
+    """Return whether an allowed request is recorded. A refused one always is."""
+    operation = request.operation
     name = operation.name
-    if operation.action in _PLAIN_READS or name in _AUXILIARY or operation.server in _GRPC:
+    if get_verb(request) in _PLAIN_READS or name in _AUXILIARY or operation.server in _GRPC:
         return name in _ALWAYS
     return True
 

@@ -70,7 +70,9 @@ class ControlService:
         if call.access is not None:
             names = (exporter.Attrs.get("name") for exporter in request.Exporters)
             outputs = [exporter.Type for exporter in request.Exporters]
-            call.access.annotate(name=",".join(filter(None, names)), outputs=outputs)
+            call.access.annotate(
+                name=",".join(filter(None, names)), outputs=outputs, internal=request.Internal
+            )
         build = self._builds.start(request)
         outcome: dict[str, str] | Status = Status(code=CANCELLED, message=CANCELED)
         try:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from api.types.overview import Finding, FindingLevel
 from manager.access.core.state import get_access_policy
@@ -19,6 +19,14 @@ def check_access(view: View) -> Iterator[Finding]:
     if get_access_policy(view) is not None and (message := describe_unprotected_nodes(view)):
         subject = FindingSubject("cluster")
         yield subject.report(FindingLevel.WARNING, "access-not-enforced", message, "docker node ls")
+
+
+def check_audit_log(problems: Iterable[str]) -> Iterator[Finding]:
+    """Report why this manager cannot write its audit records."""
+    for problem in problems:
+        message = f"the leader's audit log is incomplete: {problem}"
+        subject = FindingSubject("cluster")
+        yield subject.report(FindingLevel.ERROR, "audit-not-written", message, "skep audit -n 1")
 
 
 def describe_unprotected_nodes(view: View) -> str:

@@ -11,7 +11,7 @@ from api.types.autoscale import AutoscalerStatus
 from api.types.gateway import GatewayReport
 from api.types.overview import Finding, Overview
 from api.types.overview import FindingLevel as Level
-from manager.access.core.findings import check_access
+from manager.access.core.findings import check_access, check_audit_log
 from manager.access.core.sockets import check_socket
 from manager.access.core.state import get_access_policy
 from manager.access.oidc.core.findings import check_providers
@@ -48,6 +48,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     gateway_reports: Mapping[str, GatewayReport] | None = None
     registry_mirrors: Sequence[str] = ()
     provider_failures: Mapping[str, str] = {}
+    audit_problems: Sequence[str] = ()
 
 
 def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
@@ -74,6 +75,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     yield from check_root_rotation(view)
     yield from check_signing_keys(view)
     yield from check_access(view)
+    yield from check_audit_log(observed.audit_problems)
     yield from check_providers(observed.provider_failures)
     if (policy := get_access_policy(view)) is not None:
         from manager.access.admission.core import violations  # noqa: PLC0415 - off in most clusters

@@ -36,7 +36,11 @@ from tests.fakes.access import user
 
 ROOT = Principal(PrincipalKind.UNIX_USER, "root@host", uid=0)
 POLICY = AccessPolicy(
-    Scopes=[AccessScope(Name="shop")], Grants=[Grant(User="unix:ann", Role="admin", Scope="*")]
+    Scopes=[AccessScope(Name="shop")],
+    Grants=[
+        Grant(User="unix:ann", Role="admin", Scope="*"),
+        Grant(User="unix:eve", Role="viewer", Scope="*"),
+    ],
 )
 SECRET = "hunter2"
 
@@ -77,11 +81,17 @@ async def control(request: Request, ref: str, verb: str) -> Response:
 
 
 @router.get("/services")
+@router.get("/swarm")
 @router.delete("/cluster/access")
 @router.post("/cluster/access")
 async def respond(request: Request) -> Response:
     request.app.state.source.policy = None if request.method == "DELETE" else POLICY
     return EmptyResponse(200)
+
+
+@router.post("/volumes/prune")
+async def prune() -> Response:
+    return JsonResponse({"VolumesDeleted": ["a", "b"]})
 
 
 @router.post("/containers/{ref}/kill")
@@ -326,6 +336,19 @@ async def test_plain_reads_and_skeps_own_requests_are_not_recorded(server: Serve
     await server.promote()
 
     assert not server.directory.exists()
+
+
+async def test_read_of_the_swarm_is_recorded_only_if_it_shows_tokens(server: Server) -> None:
+    for server.principal in (user("eve@host"), user("ann@host")):
+        assert (await server.client.request("GET", "/swarm")).status == 200
+
+    assert server.pick("User", "Verb") == [("unix:ann", "reveal")]
+
+
+async def test_prune_names_the_removed_objects(server: Server) -> None:
+    await server.client.request("POST", "/volumes/prune")
+
+    assert server.pick("Details") == [({"removed": ["a", "b"]},)]
 
 
 async def test_log_is_on_from_the_first_policy_to_its_removal(server: Server) -> None:
