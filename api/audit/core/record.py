@@ -105,7 +105,8 @@ def _bound_detail(value: Detail) -> Detail:
         return _bound(value, MAX_TEXT_LENGTH)
     if not isinstance(value, list):
         return value
-    items, remaining = [], MAX_TEXT_LENGTH
+    items: list[str] = []
+    remaining = MAX_TEXT_LENGTH
     for item in value:
         if remaining <= 0:
             return [*items, _ELLIPSIS]

@@ -12,8 +12,7 @@ from urllib.parse import quote
 
 from msgspec import Struct, field
 
-from api.access.identity import SERVICE_PREFIX
-from api.access.principal import Principal, PrincipalKind
+from api.access.principal import SERVICE_PREFIX, Principal, PrincipalKind
 from api.versions import Version, format_version
 
 _WITHHELD_HEADERS: Final = frozenset(
