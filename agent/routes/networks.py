@@ -22,14 +22,13 @@ from agent.swarm.networks import (
 from api.errors import NotFound
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.openapi import describe
-from api.http.principals import delegate_record, get_annotations, get_principal
+from api.http.principals import delegate_record, get_annotations, get_principal, get_rights
 from api.http.query import Form, Query
 from api.types.networks import Network, NetworkCreateRequest
 from api.versions import get_api_version
 from engine.containers.in_use import networks_in_use
 from engine.overlay.doctor import diagnose
 from engine.routes.envs import Containers
-from engine.routes.guards import get_network_guard
 
 router = APIRouter()
 
@@ -41,9 +40,12 @@ _STATUS_SINCE = 1, 52
 async def _from_app(request: Request) -> NodeNetworksEnv:
     env: NodeNetworksEnv = request.app.state.node_networks
     await env.wait_for_status()
-    if guard := get_network_guard(request):
-        return dataclasses.replace(env, guard=guard, principal=get_principal(request.scope))
-    return env
+    if (rights := get_rights(request.scope)) is None:
+        return env
+    from engine.access.networks import NetworkGuard  # noqa: PLC0415 - off in most clusters
+
+    guard = NetworkGuard(request.app.state.containers_env, rights)
+    return dataclasses.replace(env, guard=guard, principal=get_principal(request.scope))
 
 
 Networks = Annotated[NodeNetworksEnv, Depends(_from_app)]

@@ -13,8 +13,10 @@ from msgspec.structs import replace
 from api.access.fields.references import ListedKind, check_reference, check_unlisted
 from api.access.ownership import check_name
 from api.access.rights import AdminRequired, Rights
+from api.access.roles import ADMIN, ALL
 from api.access.scopes import ScopeIndex
 from api.errors import AmbiguousPrefix, NoSuchNetwork, PermissionDenied
+from api.types.access import AccessPolicy, Entitlement
 from api.types.networks import EndpointSettings
 from engine.access.core.fields import list_binding_requirements
 from engine.access.holdings import (
@@ -146,15 +148,28 @@ class TaskAdmission:
         scope = self.scopes.by_stack.get(record.stack)
         for mount in record.mounts:
             volume = self.env.volumes.store.find(mount.volume)
-            if volume is None or scope is None:
+            if volume is None:
                 continue
             check_reference(self.scopes, record.stack, "volume", volume.name, volume.stack)
-            is_judged = volume.options == mount.volume_options
-            if not is_judged and list_stored_volume_requirements(volume, scope):
+            if (
+                volume.options != mount.volume_options
+                and list_stored_volume_requirements(volume, scope)
+                and (scope or _has_unentitled_cluster_grant(self.env.scopes.get_policy()))
+            ):
                 raise PermissionDenied(
                     f"the volume {volume.name} has options that need the entitlement 'host-paths': "
                     "repeat them in the service's mount, so that the managers can check them"
                 )
+
+
+def _has_unentitled_cluster_grant(policy: AccessPolicy | None) -> bool:
+    """Return whether a user without `host-paths` may have written a service outside all scopes."""
+    return policy is not None and any(
+        grant.Scope == ALL
+        and grant.Role not in {ADMIN, "viewer", "operator"}
+        and Entitlement.HOST_PATHS not in grant.Entitlements
+        for grant in policy.Grants
+    )
 
 
 def _find_network(env: ContainersEnv, ref: str) -> NetworkRecord | None:

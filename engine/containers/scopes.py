@@ -35,9 +35,13 @@ class NodeScopes:
         self._source = source
         self.is_loaded.set()
 
+    def get_policy(self) -> AccessPolicy | None:
+        """Return the current policy, or None."""
+        return None if self._source is None else self._source.get_policy()
+
     def get_index(self) -> ScopeIndex | None:
         """Return the current scopes; None without a policy."""
-        policy = None if self._source is None else self._source.get_policy()
+        policy = self.get_policy()
         if policy is None:
             return None
         if self._cached is None or self._cached[0] is not policy:

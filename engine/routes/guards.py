@@ -17,7 +17,6 @@ from engine.system.env import SystemEnv
 
 if TYPE_CHECKING:
     from engine.access.containers import ContainerGuard
-    from engine.access.networks import NetworkGuard
     from engine.access.volumes import VolumeGuard
 
 
@@ -49,15 +48,6 @@ def get_volume_guard(request: Request) -> VolumeGuard | None:
     from engine.access.volumes import VolumeGuard
 
     return VolumeGuard(request.app.state.volumes_env, rights)
-
-
-def get_network_guard(request: Request) -> NetworkGuard | None:
-    """Return the checks of networks."""
-    if (rights := get_rights(request.scope)) is None:
-        return None
-    from engine.access.networks import NetworkGuard
-
-    return NetworkGuard(request.app.state.containers_env, rights)
 
 
 def get_event_check(request: Request) -> EventCheck | None:

@@ -534,17 +534,19 @@ class Daemon:
         )
         add_builtin_drivers(networks, self.overlay.flows)
         networks.drivers.add("overlay", OverlayDriver(self.overlay))
-        images = cast(
-            "ImagesEnv",
-            _Namespace(
-                settings=live_settings,
-                store=self.images,
-                snapshotter=_Snapshotter(machine),
-                events=self.events,
-                clock=machine.clock,
-                container_image_refs=create_image_ref_lister(self.store),
-                platform=OciPlatform(os="linux", architecture="amd64"),
-            ),
+        unused = cast("Any", None)
+        images = ImagesEnv(
+            settings=live_settings,
+            store=self.images,
+            blobs=unused,
+            snapshotter=cast("Any", _Snapshotter(machine)),
+            events=self.events,
+            clock=machine.clock,
+            container_image_refs=create_image_ref_lister(self.store),
+            registry=unused,
+            transfers=unused,
+            uploads=unused,
+            platform=OciPlatform(os="linux", architecture="amd64"),
         )
         volumes = VolumesEnv(
             VolumeStore(machine.records), machine.disk, self.events, machine.clock, machine.pins
@@ -599,11 +601,6 @@ class Daemon:
 class _NoLogs:
     async def open(self, path: Path, *, follow: bool) -> NoReturn:
         raise FileNotFoundError(path)
-
-
-class _Namespace:
-    def __init__(self, **fields: object) -> None:
-        self.__dict__.update(fields)
 
 
 async def settled() -> None:

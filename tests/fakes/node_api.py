@@ -84,6 +84,7 @@ class NodeApi:
         current.containers, current.get_policy = env, self.source.get_policy
         state = self.app.state
         state.containers_env, state.volumes_env, state.images_env = env, env.volumes, env.images
+        state.build_env = SimpleNamespace(containers=env, images=env.images)
         state.system_env = SystemEnv(
             settings=env.settings,
             events=env.events,

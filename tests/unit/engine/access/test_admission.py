@@ -19,7 +19,7 @@ from engine.containers.create import create
 from engine.core.runtime.mount_points import HiddenFile
 from engine.images.record import LayerRecord
 from tests.fakes.node import IMAGE, LAYER, settled
-from tests.fakes.node_api import STACK_LABEL, NodeApi
+from tests.fakes.node_api import POLICY, STACK_LABEL, NodeApi
 
 BIND_OPTIONS = {"type": "none", "o": "bind", "device": "/etc"}
 BIND_VOLUME = {
@@ -278,6 +278,17 @@ async def test_task_must_repeat_the_bind_options_of_an_existing_volume(api):
     with pytest.raises(PermissionDenied, match="host-paths"):
         await create_task(api, mount)
     await create_task(api, replace(mount, VolumeOptions=options))
+
+
+async def test_task_outside_scopes_repeats_options_if_a_deployer_may_have_written_it(api):
+    await api.call("root", "POST /volumes/create", {"Name": "etc", "DriverOpts": BIND_OPTIONS})
+    mount = Mount(Type="volume", Source="etc", Target="/data")
+
+    with pytest.raises(PermissionDenied, match="host-paths"):
+        await create_task(api, mount, owner="")
+    grants = [grant for grant in POLICY.Grants if grant.Scope != "*"]
+    api.source.policy = replace(POLICY, Grants=grants)
+    await create_task(api, mount, owner="")
 
 
 async def test_task_without_networks_gets_the_bridge_of_its_scope(api):
