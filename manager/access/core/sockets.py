@@ -22,7 +22,8 @@ from manager.overview.core.finding import FindingSubject
 
 def check_socket_grant(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> None:
     """Reject new labels for a socket that would have no rights. Errors: InvalidSpec."""
-    if stored is not None and _select(stored.spec.Labels) == _select(spec.Labels):
+    labels = _select(spec.Labels)
+    if not labels or (stored is not None and _select(stored.spec.Labels) == labels):
         return
     policy = get_access_policy(tx)
     stack = (stored.owner if stored else "") or spec.Labels.get(NAMESPACE_LABEL, "")

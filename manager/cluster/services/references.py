@@ -6,12 +6,12 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from api import socket_labels
 from api.cluster_errors import IngressAttachment, PublishedPortTaken, ReferencesMissing
 from api.errors import Forbidden
 from api.node_networks import find_predefined_network
 from api.types.cluster_networks import NetworkAttachmentConfig, PortConfig, PublishMode
 from api.types.services import ServiceSpec
+from manager.access.core.sockets import check_socket_grant
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.cluster_network import find_network
@@ -72,10 +72,7 @@ def check_references(tx: Transaction, spec: ServiceSpec) -> None:
     """
     stored = tx.services.find(name=spec.Name)
     check_named_secrets(tx, spec.Labels, {} if stored is None else stored.spec.Labels)
-    if socket_labels.ROLE in spec.Labels:
-        from manager.access.core.sockets import check_socket_grant  # noqa: PLC0415 - rarely used
-
-        check_socket_grant(tx, spec, stored)
+    check_socket_grant(tx, spec, stored)
     targets = [attachment.Target for attachment in (*spec.TaskTemplate.Networks, *spec.Networks)]
     if missing := [id_ for id_ in targets if find_network(tx, id_) is None]:
         raise ReferencesMissing("network", missing)
