@@ -19,13 +19,16 @@ FieldRule = Entitlement | Callable[[Any, str], Iterable[Requirement]] | None
 HARMLESS: Final[FieldRule] = lambda _value, _field: ()  # noqa: E731 - a constant in tables
 
 
-def apply_rules(spec: Any, rules: Mapping[str, FieldRule], prefix: str = "") -> list[Requirement]:
+def apply_rules(
+    spec: object, rules: Mapping[str, FieldRule], prefix: str = ""
+) -> list[Requirement]:
     """Return the requirements of the fields that are set, in a Struct or a dataclass.
 
     Only administrators may set a field without a rule, so a new field is closed by default.
     """
     requirements: list[Requirement] = []
-    for name, default in _get_defaults(type(spec)).items():
+    spec_type: type = type(spec)
+    for name, default in _get_defaults(spec_type).items():
         value = getattr(spec, name)
         if value == default or not (value or default):
             continue

@@ -83,16 +83,23 @@ class ScopedImageStore(ImageStore):
         owners: Collection[str] | None = None,
     ) -> None:
         """Write an image and its names into the user's namespaces, whatever `owners` says."""
+        home = self._access.home
+        # A pull or a push used the user's own credentials, so no particular scope gets its names.
+        is_transfer = any("@" in name for name in references)
         namespaces = {
-            name: self._access.choose_namespace(parse_normalized(name)) for name in references
+            name: home if is_transfer else self._access.choose_namespace(parse_normalized(name))
+            for name in references
         }
         names = [add_namespace(namespace, name) for name, namespace in namespaces.items()]
         if (existing := self._store.find(image.id)) is not None:
             # Others may use the image, so it keeps its manifest and its blobs.
             self.indexes.gc_candidates.update({*image.blobs} - {*existing.blobs})
             image = replace(existing, tagged_ns=max(image.tagged_ns, existing.tagged_ns))
-        owners = {*namespaces.values()} or {self._access.home}
+        owners = {*namespaces.values()} or {home}
         await self._store.put(image, layers, names, index, owners)
+        # An older name in the home would hide the new one.
+        if hiding := [add_namespace(home, name) for name in references if namespaces[name] != home]:
+            await self._store.untag(hiding)
 
     async def share(self, image_id: str) -> None:
         """Do nothing: only administrators share images."""

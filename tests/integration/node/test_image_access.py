@@ -353,6 +353,22 @@ async def test_digest_never_points_to_an_image_that_a_scope_has_loaded(
     assert set(bob.store.find_index(f"{name}:1").images) == {i.config for i in images.values()}
 
 
+async def test_pull_of_a_user_with_several_scopes_serves_that_user_in_each(
+    node: Node, registry: RegistryServer
+) -> None:
+    node.set_policy(registry.host)
+    image_id, name = registry.push("eve", "1", [PRIVATE]).config, f"{registry.host}/eve:1"
+
+    await pull(node.view("eve"), name, "", "", LOGIN)
+
+    for stack in "redis", "shop":
+        images = restrict_to_container(node.admin, build_rights(node.policy, "eve"), stack)
+        assert images.store.resolve_id(name) == image_id
+    assert [list_tags(node.view(user)) for user in ("ann", "bob")] == [[], []]
+    loaded = await load_image(node.view("eve"), OTHER, name)
+    assert node.view("eve").store.resolve_id(name) == loaded
+
+
 async def test_push_sends_the_scopes_own_tag(node: Node, registry: RegistryServer) -> None:
     node.set_policy(registry.host)
     name = f"{registry.host}/pushed:1"
