@@ -116,6 +116,8 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("access apply", "client.commands.access:APPLY", "set the access policy from a file"),
         Entry("access show", "client.commands.access:SHOW", "show the access policy"),
         Entry("access rm", "client.commands.access:RM", "turn access control off"),
+        Entry("scope", "", "show what your stacks may use"),
+        Entry("scope ls", "client.commands.scope:LS", "list your scopes, with their limits and their use"),
         Entry("grant", "", "give users and groups a role in a scope"),
         Entry("grant add", "client.commands.access:GRANT_ADD", "add a grant"),
         Entry("grant ls", "client.commands.access:GRANT_LS", "list the grants"),

@@ -74,6 +74,7 @@ SKEP_OPERATIONS: Final = (
     Operation("AccessPolicyInspect", "GET /cluster/access", "inspect", "access", MANAGER, reach=CLUSTER),
     Operation("AccessPolicyApply", "POST /cluster/access", "update", "access", LEADER),
     Operation("AccessPolicyDelete", "DELETE /cluster/access", "update", "access", LEADER),
+    Operation("ScopeList", "GET /cluster/access/scopes", "list", "stack", MANAGER, reach=FILTERED),
     Operation("GrantList", "GET /cluster/access/grants", "list", "access", MANAGER, reach=FILTERED),
     Operation("GrantCreate", "POST /cluster/access/grants/create", "create", "access", LEADER, reach=FILTERED),
     Operation("GrantDelete", "POST /cluster/access/grants/remove", "delete", "access", LEADER, reach=FILTERED),

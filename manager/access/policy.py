@@ -14,7 +14,9 @@ from api.access.identity import ANONYMOUS_USER, Identity
 from api.access.rights import Rights
 from api.errors import Conflict, NotFound
 from api.types.access import AccessPolicy, Grant
-from api.types.access_status import AccessChange
+from api.types.access_status import AccessChange, ScopeStatus
+from manager.access.admission.core.quota import compute_scope_usage
+from manager.access.admission.core.violations import list_violations
 from manager.access.core.changes import list_changes
 from manager.access.core.delegation import may_manage, with_grant, without_grant
 from manager.access.core.findings import describe_unprotected_nodes
@@ -57,6 +59,22 @@ def inspect_policy(env: ClusterEnv) -> AccessPolicy:
 def list_grants(env: ClusterEnv, rights: Rights | None) -> list[Grant]:
     """Return the grants in the scopes that the user manages. Errors: NoAccessPolicy."""
     return [g for g in inspect_policy(env).Grants if may_manage(rights, "list", g.Scope)]
+
+
+def list_scopes(env: ClusterEnv) -> list[ScopeStatus]:
+    """Return the scopes whose stacks the user may list, with their use. Errors: NoAccessPolicy."""
+    view, rights = env.store.view(), env.rights
+    usages = (
+        (scope, compute_scope_usage(view, scope))
+        for scope in _require_policy(view).Scopes
+        if rights is None or rights.allows("list", "stack", scope.stacks[0])
+    )
+    return [
+        ScopeStatus(
+            Scope=scope, Tasks=use.tasks, NanoCPUs=use.nano_cpus, MemoryBytes=use.memory_bytes
+        )
+        for scope, use in usages
+    ]
 
 
 async def apply_policy(
@@ -146,6 +164,7 @@ def _list_warnings(view: View, policy: AccessPolicy) -> list[str]:
     warnings = [
         *filter(None, [describe_unprotected_nodes(view)]),
         *_list_subject_warnings(view, policy.Grants),
+        *list_violations(view, policy),
     ]
     if orphans := join_names([user.Name for user in list_orphaned_users(view, policy)]):
         warnings.insert(0, f"the policy removes users whose provider or rule it lacks: {orphans}")

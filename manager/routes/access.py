@@ -16,7 +16,7 @@ from api.http.openapi import describe
 from api.http.principals import annotate, get_principal, get_rights
 from api.http.query import Arguments, Query
 from api.types.access import AccessPolicy, Grant
-from api.types.access_status import AccessChange
+from api.types.access_status import AccessChange, ScopeStatus
 from manager.routes.envs import Cluster
 
 if TYPE_CHECKING:
@@ -62,6 +62,14 @@ async def delete_policy(env: Cluster, request: Request) -> JsonResponse:
 
     annotate(request.scope, name="policy")
     return JsonResponse(await remove_policy(env))
+
+
+@router.get("/cluster/access/scopes", openapi_extra=describe(list[ScopeStatus]))
+async def get_scopes(env: Cluster) -> JsonResponse:
+    """List the sender's scopes, with their limits and the use of their quotas."""
+    from manager.access.policy import list_scopes
+
+    return JsonResponse(list_scopes(env))
 
 
 @router.get("/cluster/access/grants", openapi_extra=describe(list[Grant]))

@@ -38,6 +38,7 @@ def make_certificate(
     start_ns: int | None = None,
     days: float = 90,
     has_alternative_names: bool = True,
+    is_authority: bool = False,
 ) -> WebCertificate:
     """Return a certificate for names or addresses; without an issuer it is its own root."""
     key = key or ec.generate_private_key(ec.SECP256R1())
@@ -59,7 +60,9 @@ def make_certificate(
         x509.SubjectKeyIdentifier.from_public_key(key.public_key()),
         x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()),
     ]
-    if has_alternative_names:
+    if is_authority:
+        extensions.append(x509.BasicConstraints(ca=True, path_length=None))
+    elif has_alternative_names:
         extensions.append(x509.SubjectAlternativeName(map(_general_name, names)))
     for extension in extensions:
         builder = builder.add_extension(extension, critical=False)

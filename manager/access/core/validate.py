@@ -17,6 +17,7 @@ from api.access.roles import ALL, BUILT_IN_ROLES, KINDS, VERBS
 from api.access.scopes import MAX_STACK_NAME_LENGTH
 from api.errors import InvalidArgument
 from api.types.access import AccessPolicy, AccessRole, AccessScope, Grant
+from manager.access.admission.core.limits import check_scope_limits
 from manager.access.oidc.core.providers import validate_provider
 
 MAX_POLICY_BYTES: Final = 1 << 20
@@ -98,6 +99,7 @@ def _check_names(noun: str, names: Iterable[str]) -> None:
 
 
 def _check_scope(scope: AccessScope) -> None:
+    check_scope_limits(scope)
     for pattern in scope.Images:
         check_pattern(pattern)
     for name in (*scope.Networks, *scope.Secrets, *scope.Configs, *scope.Volumes):

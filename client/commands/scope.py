@@ -1,0 +1,48 @@
+"""`skep scope ls`: list scopes with their limits, and the use of their quotas."""
+
+from __future__ import annotations
+
+import argparse
+from functools import partial
+
+from api.types.access import Quota
+from api.types.access_status import ScopeStatus
+from client.command import Command
+from client.connection.api_client import connect
+from client.exit_codes import ExitCode
+from client.output.formats import add_format_flags, print_listing
+
+_HEADINGS = ("NAME", "STACKS", "TASKS", "CPUS", "MEMORY", "NODES", "PORTS", "HOSTS")
+
+
+def _list(args: argparse.Namespace) -> int:
+    scopes = connect(args).get("/cluster/access/scopes", list[ScopeStatus])
+    print_listing(args, scopes, _HEADINGS, _format_row)
+    return ExitCode.OK
+
+
+def _format_row(status: ScopeStatus) -> tuple[str, ...]:
+    scope, quota = status.Scope, status.Scope.Quota or Quota()
+    return (
+        scope.Name,
+        ",".join(scope.stacks),
+        _format_use(str(status.Tasks), quota.Tasks),
+        _format_use(f"{status.NanoCPUs / 1e9:g}", quota.CPUs and f"{quota.CPUs:g}"),
+        _format_use(f"{status.MemoryBytes >> 20}m", quota.Memory),
+        ",".join(["all" if scope.Managers else "workers", *scope.Nodes]),
+        ",".join(scope.Ports) or "-",
+        ",".join(scope.Hosts) or "-",
+    )
+
+
+def _format_use(used: str, limit: object) -> str:
+    return used if limit is None else f"{used}/{limit}"
+
+
+LS = Command(
+    description="List your scopes with their limits. Tasks, CPUs and memory show the use, and the "
+    "quota if there is one. The format json has all limits.",
+    examples=("skep scope ls", "skep scope ls --format json"),
+    add_arguments=partial(add_format_flags, quiet_help="print only the scopes' names"),
+    run=_list,
+)
