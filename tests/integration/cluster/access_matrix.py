@@ -46,6 +46,8 @@ class Row:
 
 @dataclass(frozen=True)
 class Answer:
+    """The status and the body of a response; a stream's body is read only for an error."""
+
     status: int
     text: str = ""
 

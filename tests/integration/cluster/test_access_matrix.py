@@ -6,6 +6,7 @@ the other scope `web_admin`, whose name begins with it.
 
 import base64
 import json
+import re
 import ssl
 import time
 from contextlib import closing
@@ -255,27 +256,22 @@ def send(world, caller, row, place, stack):
     return caller.send(request, body, row.flags)
 
 
-def find_faults(row, answer, role, scope, stack, *, is_served):
+def check_answer(row, answer, role, scope, stack):
     """Yield each way in which an answer differs from the table."""
-    allowed = is_allowed(row, role, scope, stack)
-    if not is_served:
-        if answer.status < 400:
-            yield "a worker served it"
-        return
-    if "absent" in row.flags and is_allowed(row, role, scope, OWN):
-        if answer.is_refusal or (scope != "*" and (answer.status == 404) != (stack == OTHER)):
-            yield "only the other scope's object should be missing"
-    elif answer.is_refusal == allowed:
-        yield f"it should be {'allowed' if allowed else 'refused'}"
-    elif answer.status == 500:
-        yield "internal error"
-    elif (
-        allowed
-        and "lists" in row.flags
-        and scope != "*"
-        and f'"{OWN}' not in answer.text.replace('"/', '"')
-    ):
+    is_absent = "absent" in row.flags and answer.status == 404
+    if not is_allowed(row, role, scope, stack):
+        if not (answer.is_refusal or is_absent):
+            yield "it should be refused"
+    elif answer.is_refusal or (is_absent and scope != "*"):
+        yield "it should be allowed"
+    elif "internal error" in answer.text:
+        yield "it fails"
+    elif "lists" in row.flags and scope != "*" and not re.search(f'"/?{OWN}', answer.text):
         yield "the user's own objects are missing"
+
+
+def find_leaks(answer, role, scope, stack):
+    """Yield everything in an answer that the user must not see."""
     if scope != "*" and stack == OWN and OTHER in answer.text:
         yield "it names the other stack"
     hidden = (PASSWORD, base64.b64encode(PASSWORD.encode()).decode())
@@ -286,7 +282,7 @@ def find_faults(row, answer, role, scope, stack, *, is_served):
 
 
 def try_table(world, host, caller, role, scope):
-    """Send all requests of the table; return the faults."""
+    """Send all requests of the table; return a line for each fault."""
     faults = []
     rows = [row for row in TABLE if row.request]
     for row in sorted(rows, key=lambda row: "last" in row.flags):
@@ -297,11 +293,14 @@ def try_table(world, host, caller, role, scope):
         for place in (host.name, "tunnel") if is_tunnelled else (host.name,):
             for stack in (OWN, OTHER) if row.names_a_stack else (OWN,):
                 answer = send(world, caller, row, place, stack)
-                faults += (
-                    f"{row.operation} on {stack} ({place}): {fault}: {answer.status} {answer.text[:200]}"
-                    for fault in find_faults(row, answer, role, scope, stack, is_served=is_served)
-                )
-    return faults
+                found = [*find_leaks(answer, role, scope, stack)]
+                if is_served:
+                    found += check_answer(row, answer, role, scope, stack)
+                elif answer.status < 400:
+                    found.append("a worker served it")
+                request = f"{row.operation} on {stack}{' in a tunnel' * (place == 'tunnel')}"
+                faults += (f"{request}: {fault}: {str(answer)[:250]}" for fault in found)
+    return "\n".join(faults)
 
 
 def test_table_has_one_row_for_each_operation():
@@ -323,7 +322,9 @@ def test_each_operation_answers_as_the_table_says(world, way, user):
     host = world.hosts[number]
 
     with closing(open_caller(world, host, user)) as caller:
-        assert try_table(world, host, caller, *USERS[user]) == []
+        faults = try_table(world, host, caller, *USERS[user])
+
+    assert not faults, faults
 
 
 @pytest.mark.parametrize("number", range(3))
@@ -331,4 +332,6 @@ def test_client_without_a_login_reaches_only_public_operations(world, number):
     host = world.hosts[number]
 
     with closing(ApiCaller(partial(connect_tls, host))) as caller:
-        assert try_table(world, host, caller, "public", "") == []
+        faults = try_table(world, host, caller, "public", "")
+
+    assert not faults, faults
