@@ -63,7 +63,7 @@ class World:
     hosts: list
     authority: object
     logins: dict = field(default_factory=dict)
-    ids: dict = field(default_factory=dict)
+    tasks: dict = field(default_factory=dict)
     ready_s: float = 0
 
     @property
@@ -104,7 +104,7 @@ def create_cluster_objects(world, stack):
     )  # fmt: skip
 
 
-def create_node_objects(world, host, stack, deployer):
+def create_node_objects(host, stack, deployer):
     """Create them as a user, so that the server stores their owner."""
     with closing(ApiCaller(partial(connect_tls, host, deployer.tls_dir))) as caller:
 
@@ -120,18 +120,6 @@ def create_node_objects(world, host, stack, deployer):
         post(f"/containers/create?name={stack}_running", {**config, "HostConfig": resources})
         post(f"/containers/{stack}_running/start")
         post(f"/containers/create?name={stack}_stopped", config)
-        created = post(f"/containers/{stack}_running/exec", {"Cmd": ["true"]})
-        world.ids[host.name, f"{stack}_exec"] = created["Id"]
-
-
-def record_task(world, stack):
-    (task,) = wait_for_tasks(world.leader, f"{stack}_web", 1)
-    container = task["Status"]["ContainerStatus"]["ContainerID"]
-    created = call_as_root(world.worker, "POST", f"/containers/{container}/exec", {"Cmd": ["true"]})
-    world.ids["tunnel", f"{stack}_exec"] = created["Id"]
-    world.ids["tunnel", f"{stack}_running"] = container
-    for host in world.hosts:
-        world.ids[host.name, f"{stack}_task"] = task["ID"]
 
 
 @pytest.fixture(scope="module")
@@ -156,9 +144,12 @@ def world():
                 )  # fmt: skip
         world.logins = {user: log_in(world.leader, user) for user in (*USERS, "other")}
         for stack, deployer in ((OWN, "deployer"), (OTHER, "other")):
-            record_task(world, stack)
+            (world.tasks[stack],) = wait_for_tasks(world.leader, f"{stack}_web", 1)
             for host in hosts:
-                create_node_objects(world, host, stack, world.logins[deployer])
+                create_node_objects(host, stack, world.logins[deployer])
+        for user, (_, scope) in USERS.items():
+            if scope:
+                (world.tasks[user],) = wait_for_tasks(world.leader, f"socket-{user}", 1)
         world.ready_s = time.time()
         yield world
 
@@ -194,8 +185,7 @@ def by_own_certificate(world, host, user):
 
 
 def by_limited_socket(world, host, user):
-    (task,) = wait_for_tasks(world.leader, f"socket-{user}", 1)
-    root = Path(f"/proc/{task['Status']['ContainerStatus']['PID']}/root")
+    root = Path(f"/proc/{world.tasks[user]['Status']['ContainerStatus']['PID']}/root")
     return ApiCaller(partial(connect_unix, root / "var/run/docker.sock"))
 
 
@@ -222,38 +212,40 @@ def is_allowed(row, role, scope, stack):
     return has_role and (scope == "*" or (stack == OWN and not row.role.endswith("*")))
 
 
-def fill(world, place, text, stack):
-    """Replace the placeholders, and the names that stand for ids."""
-    values = {
-        "s": stack,
-        "n": next(NUMBERS),
-        "ready": world.ready_s,
-        "nothing": quote('{"label":["nothing"]}'),
-        "services": quote('{"type":["service"]}'),
-    }
-    for name, value in values.items():
-        text = text.replace(f"{{{name}}}", str(value))
-    for name in ("exec", "task", "running"):
-        text = text.replace(
-            f"/{stack}_{name}", "/" + world.ids.get((place, f"{stack}_{name}"), f"{stack}_{name}")
-        )
-    return text
-
-
-def send(world, caller, row, place, stack):
+def send(world, host, caller, row, stack, *, is_tunnelled):
+    """Prepare the objects that a row's request uses up, and send it."""
     if row.section == "buildkit":
         return caller.call_grpc(row.request.split()[1])
-    if row.operation == "ServiceDelete":
-        spec = {
-            "Name": f"{stack}_spare",
-            "Labels": {STACK_LABEL: stack},
-            "Mode": {"Replicated": {"Replicas": 0}},
-            "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}},
-        }
-        with closing(ApiCaller(partial(connect_unix, world.leader.socket))) as root:
-            assert root.send("POST /services/create", json.dumps(spec)).status in (201, 409)
-    request, body = (fill(world, place, text, stack) for text in (row.request, row.body))
+    task = world.tasks[stack]
+    container = (
+        task["Status"]["ContainerStatus"]["ContainerID"] if is_tunnelled else f"{stack}_running"
+    )
+    values = {"{s}_running": container, "{s}_task": task["ID"]}
+    if "{s}_exec" in row.request:
+        node, path = world.worker if is_tunnelled else host, f"/containers/{container}/exec"
+        values["{s}_exec"] = call_as_root(node, "POST", path, {"Cmd": ["true"]})["Id"]
+    if "{s}_spare" in row.request:
+        values["{s}_spare"] = create_spare_service(world, stack)
+    values |= {
+        "{s}": stack,
+        "{n}": str(next(NUMBERS)),
+        "{ready}": str(world.ready_s),
+        "{nothing}": quote('{"label":["nothing"]}'),
+        "{services}": quote('{"type":["service"]}'),
+    }
+    request, body = row.request, row.body
+    for name, value in values.items():
+        request, body = request.replace(name, value), body.replace(name, value)
     return caller.send(request, body, row.flags)
+
+
+def create_spare_service(world, stack):
+    spec = {
+        "Labels": {STACK_LABEL: stack},
+        "Mode": {"Replicated": {"Replicas": 0}},
+        "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}},
+    }
+    return call_as_root(world.leader, "POST", "/services/create", spec)["ID"]
 
 
 def check_answer(row, answer, role, scope, stack):
@@ -262,7 +254,7 @@ def check_answer(row, answer, role, scope, stack):
     if not is_allowed(row, role, scope, stack):
         if not (answer.is_refusal or is_absent):
             yield "it should be refused"
-    elif answer.is_refusal or (is_absent and scope != "*"):
+    elif answer.is_refusal or "No such container" in answer.text or (is_absent and scope != "*"):
         yield "it should be allowed"
     elif "internal error" in answer.text:
         yield "it fails"
@@ -289,16 +281,16 @@ def try_table(world, host, caller, role, scope):
         if "refused-only" in row.flags and is_allowed(row, role, scope, OWN):
             continue
         is_served = row.section != "manager" or host is not world.worker
-        is_tunnelled = "tunnel" in row.flags and host is not world.worker
-        for place in (host.name, "tunnel") if is_tunnelled else (host.name,):
+        has_tunnel = "tunnel" in row.flags and host is not world.worker
+        for is_tunnelled in {False, has_tunnel}:
             for stack in (OWN, OTHER) if row.names_a_stack else (OWN,):
-                answer = send(world, caller, row, place, stack)
+                answer = send(world, host, caller, row, stack, is_tunnelled=is_tunnelled)
                 found = [*find_leaks(answer, role, scope, stack)]
                 if is_served:
                     found += check_answer(row, answer, role, scope, stack)
                 elif answer.status < 400:
                     found.append("a worker served it")
-                request = f"{row.operation} on {stack}{' in a tunnel' * (place == 'tunnel')}"
+                request = f"{row.operation} on {stack}{' in a tunnel' * is_tunnelled}"
                 faults += (f"{request}: {fault}: {str(answer)[:250]}" for fault in found)
     return "\n".join(faults)
 
