@@ -140,7 +140,7 @@ def world():
                 create_service(
                     world.leader, f"socket-{user}", "--no-resolve-image",
                     f"--label=skep.socket.role={role}", f"--label=skep.socket.scope={scope}",
-                    f"--constraint=node.hostname=={world.leader.name}", "busybox", "sleep", "3600",
+                    f"--constraint=node.hostname=={world.leader.hostname}", "busybox", "sleep", "3600",
                 )  # fmt: skip
         world.logins = {user: log_in(world.leader, user) for user in (*USERS, "other")}
         for stack, deployer in ((OWN, "deployer"), (OTHER, "other")):
