@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
+.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -142,6 +142,11 @@ bench-operations: test-environment ## measure the client, remote tasks, stack pl
 
 bench-secrets: test-environment ## measure reloads, synced and leased secrets, and the verification of signatures
 	@$(WITH_DOCKER) missed=0; for name in secret_reload vault_sync vault_leases signed_images; do \
+		$(BIN)/python -m bench.$$name || missed=1; \
+	done; exit $$missed
+
+bench-access: test-environment ## measure authorization, and lists that are filtered by scope
+	@missed=0; for name in authorization access_lists; do \
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 

@@ -13,7 +13,7 @@ from agent.routes.manager_proxy import ManagerProxyEnv, relay_to_manager
 from api.access.operation import Operation, Transfer
 from api.access.table import find_operation
 from api.errors import AmbiguousPrefix, NoSuchContainer
-from api.http.principals import PRINCIPAL_KEY
+from api.http.principals import TUNNELLED_KEY
 from engine.containers.env import ContainersEnv
 
 _PREFIXES = ("/containers/", "/exec/")
@@ -37,8 +37,7 @@ class TaskProxy:
         await app(scope, receive, send)
 
     def _find_remote_operation(self, scope: Scope) -> Operation | None:
-        # A request that has its principal from another hop came through a tunnel, and ends here.
-        if not scope["path"].startswith(_PREFIXES) or PRINCIPAL_KEY in scope["state"]:
+        if not scope["path"].startswith(_PREFIXES) or TUNNELLED_KEY in scope["state"]:
             return None
         match = find_operation(scope["method"], scope["path"])
         if match is None or not match[0].is_tunnelled or self._is_local(scope["path"], match[1]):

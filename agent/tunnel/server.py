@@ -13,7 +13,7 @@ from api.access.table import find_operation
 from api.errors import Forbidden, NoSuchContainer, SkepError
 from api.http.bodies import JsonResponse
 from api.http.hijack import CONNECTION_EXTENSION
-from api.http.principals import PRINCIPAL_KEY
+from api.http.principals import PRINCIPAL_KEY, TUNNELLED_KEY
 from api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
 from api.versions import split_version
 from protos.skep.v1.tunnel_pb2 import RequestHead
@@ -81,6 +81,6 @@ def _build_scope(request: RequestHead, connection: TunnelConnection) -> Scope:
         "headers": headers_from_wire(request.headers),
         "client": None,
         "server": None,
-        "state": {PRINCIPAL_KEY: connection.principal},
+        "state": {PRINCIPAL_KEY: connection.principal, TUNNELLED_KEY: True},
         "extensions": {CONNECTION_EXTENSION: connection},
     }

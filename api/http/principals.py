@@ -30,7 +30,9 @@ if TYPE_CHECKING:
     from api.access.rights import Rights
 
 PRINCIPAL_KEY: Final = "principal"
-"""The key in a scope's state for a principal that an authenticated hop has reported."""
+"""The key in a scope's state for the principal of a token, or of an authenticated hop."""
+TUNNELLED_KEY: Final = "is_tunnelled"
+"""Set in a scope's state if a manager sent the request through a tunnel, so it ends here."""
 BEHIND_DAEMON_KEY: Final = "is_behind_daemon"
 """Set in a scope's state if the request arrived on the socket that the daemon forwards to."""
 

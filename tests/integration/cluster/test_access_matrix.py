@@ -140,7 +140,8 @@ def world():
                 create_service(
                     world.leader, f"socket-{user}", "--no-resolve-image",
                     f"--label=skep.socket.role={role}", f"--label=skep.socket.scope={scope}",
-                    f"--constraint=node.hostname=={world.leader.hostname}", "busybox", "sleep", "3600",
+                    f"--constraint=node.hostname=={world.leader.hostname}",
+                    "busybox", "sleep", "3600",
                 )  # fmt: skip
         world.logins = {user: log_in(world.leader, user) for user in (*USERS, "other")}
         for stack, deployer in ((OWN, "deployer"), (OTHER, "other")):
@@ -236,7 +237,10 @@ def send(world, host, caller, row, stack, *, is_tunnelled):
     request, body = row.request, row.body
     for name, value in values.items():
         request, body = request.replace(name, value), body.replace(name, value)
-    return caller.send(request, body, row.flags)
+    answer = caller.send(request, body, row.flags)
+    if row.operation == "ImageTag" and answer.status < 300:  # an administrator's tag is shared
+        assert caller.send(f"DELETE /images/{stack}-copy").status == 200
+    return answer
 
 
 def create_spare_service(world, stack):
@@ -251,10 +255,11 @@ def create_spare_service(world, stack):
 def check_answer(row, answer, role, scope, stack):
     """Yield each way in which an answer differs from the table."""
     is_absent = "absent" in row.flags and answer.status == 404
+    is_missing = answer.status == 404 and "No such container" in answer.text
     if not is_allowed(row, role, scope, stack):
         if not (answer.is_refusal or is_absent):
             yield "it should be refused"
-    elif answer.is_refusal or "No such container" in answer.text or (is_absent and scope != "*"):
+    elif answer.is_refusal or is_missing or (is_absent and scope != "*"):
         yield "it should be allowed"
     elif "internal error" in answer.text:
         yield "it fails"

@@ -1,0 +1,182 @@
+"""docs/access.md and docs/roles.md on three nodes: two teams and a CI job, with plain `docker`.
+
+The tests share one cluster, and each continues from the state that the previous one left.
+"""
+
+import json
+import shutil
+from dataclasses import dataclass
+
+import pytest
+
+from tests.fakes.id_tokens import build_github_claims
+from tests.integration.cluster.access import get_ca_file
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.services import running_tasks
+from tests.integration.node.node import wait_until
+from tests.manual import shell
+from tests.manual.conftest import needs_hosts
+from tests.manual.pages import example
+from tests.oidc.servers import JobIssuer, PersonProvider, format_exports, run_issuer
+
+pytestmark = [needs_hosts, pytest.mark.timeout(300)]
+HAS_TLS = True
+HEARTBEAT = "20s"
+
+
+@dataclass
+class Laptop:
+    """A user's own directory and Docker configuration, without access to a node's socket."""
+
+    host: Host
+    name: str
+    variables: dict
+
+    def __post_init__(self):
+        self.directory = self.host.root / self.name
+        self.directory.mkdir()
+        shutil.copy(get_ca_file(self.host), self.directory)
+        (self.directory / "compose.yaml").write_text(example("access.md", "compose.yaml"))
+
+    def start(self, commands):
+        variables = {"DOCKER_CONFIG": f"{self.directory}/docker", "no_proxy": "*", **self.variables}
+        # No registry has the test's image.
+        commands = commands.replace("stack deploy", "stack deploy --resolve-image never")
+        commands = commands.replace("skep.example.com", self.host.address)
+        setup = f"cd {self.directory}; unset DOCKER_HOST GITHUB_ACTIONS GITLAB_CI\n"
+        return shell.start(self.host, setup + format_exports(variables) + commands)
+
+    def run(self, commands, exit_code=0):
+        return shell.finish(self.start(commands), exit_code)
+
+
+@pytest.fixture(scope="module")
+def laptops(swarm):
+    manager, lan = swarm[0], swarm[0].network
+    with run_issuer(PersonProvider, lan) as corp, run_issuer(JobIssuer, lan) as github:
+        servers = {"sso.example.com": corp, "token.actions.githubusercontent.com": github}
+        issuers = {f"https://{n}": f"{s.issuer}\n    ca-file: {s.ca}" for n, s in servers.items()}
+        (shell.home(manager) / "access.yaml").write_text(example("access.md", "policy", issuers))
+        shell.run(manager, example("access.md", "apply"))
+        corp.set_account("alice", ["shop"])
+        alice = Laptop(manager, "alice", {"BROWSER": corp.build_browser("alice")})
+        bob = Laptop(manager, "bob", {"PORT": "8100"})
+        job = Laptop(manager, "job", github.build_github_variables(build_github_claims()))
+        shutil.copy(shell.home(manager) / "bob.token", bob.directory)
+        for laptop, stack in ((alice, "shop"), (job, "shop"), (bob, "blog")):
+            (laptop.directory / "password.txt").write_text(f"password of {stack}")
+        yield alice, bob, job
+
+
+def list_versions(manager, service):
+    specs = (task["Spec"]["ContainerSpec"] for task in running_tasks(manager, service))
+    return {variable for spec in specs for variable in spec["Env"]}
+
+
+def test_people_log_in(laptops):
+    alice, bob, _ = laptops
+
+    assert "corp:shop" in alice.run(example("access.md", "alice"))
+    assert "as bob" in bob.run(example("access.md", "bob"))
+
+
+def test_each_team_deploys_and_debugs_its_stack_on_the_workers(swarm, laptops):
+    alice, bob, _ = laptops
+    deploy = example("access.md", "deploy")
+
+    started = alice.start(deploy), bob.start(deploy.replace("shop", "blog"))
+    shop, blog = map(shell.finish, started)
+
+    for output in (shop, blog):
+        assert output.count("version 1") == 3, "from the logs of two tasks, and from the exec"
+    assert "2/20" in shop
+    assert "blog" not in shop
+    assert swarm[0].docker("ps", "-q").stdout == ""
+
+
+def test_team_sees_nothing_of_the_other(laptops):
+    lists = ("stack ls", "service ls", "secret ls", "network ls", "node ps host1 host2")
+    commands = [*(f"docker {command}" for command in lists), "skep status", "skep top"]
+
+    output = laptops[0].run("\n".join([*commands, "skep events --since 1h --no-follow"]))
+
+    assert "shop_web" in output
+    assert "blog" not in output
+
+
+@pytest.mark.parametrize(
+    ("number", "reason"),
+    list(
+        enumerate(
+            [
+                "corp:alice lacks the right 'inspect service' on blog_web",
+                "lacks the right 'inspect container' on blog_web.1",
+                "secret not found: blog_password",
+                "lacks the entitlement 'host-paths'",
+                "lacks the entitlement 'host-networking'",
+                "would use 100 tasks, but its Quota.Tasks allows 20",
+                "lacks the role admin",
+            ]
+        )
+    ),
+)
+def test_team_cannot_leave_its_scope(laptops, number, reason):
+    command = example("access.md", "refused", {"node2": "host1"}).splitlines()[number]
+
+    assert reason in laptops[0].run(command, 1)
+
+
+def test_audit_log_tells_who_deployed_and_who_promoted(swarm, laptops):
+    alice, bob, job = laptops
+    manager, rollout = swarm[0], example("access.md", "job")
+    job.run(rollout)
+    bob.run(rollout.partition("\n")[2].replace("shop", "blog"))
+    assert list_versions(manager, "shop_web") == {"VERSION=1", "VERSION=2"}
+
+    assert "permission denied" in bob.run(example("access.md", "promote"), 1)
+    alice.run(example("access.md", "promote"))
+    bob.run(example("access.md", "promote", {"shop": "blog"}))
+
+    audit = shell.run(manager, example("access.md", "audit")).splitlines()[1:]
+    assert [line.split()[3:4] + line.split()[7:10] for line in audit] == [
+        ["bob", "shop_web", "shop", "refused"],
+        ["corp:alice", "shop_web", "shop", "succeeded"],
+        ["bob", "blog_web", "blog", "succeeded"],
+    ]
+    updates = "skep audit --operation ServiceUpdate --stack shop --result succeeded"
+    assert shell.run(manager, updates + " --format '{{.User}}'") == "github:shop\n"
+
+
+def test_removed_user_loses_open_streams_and_the_stack_keeps_running(swarm, laptops):
+    manager, bob = swarm[0], laptops[1]
+    wait_until(lambda: "VERSION=2" in list_versions(manager, "blog_web"), "the new version")
+    logs = bob.start("docker service logs --follow blog_web || true")
+    assert "version" in logs.stdout.readline()
+
+    shell.run(manager, example("access.md", "remove"))
+
+    shell.finish(logs)
+    assert "log in again" in bob.run("docker service ls", 1)
+    assert running_tasks(manager, "blog_web")
+
+
+def test_reference_policy_replaces_the_first_and_reads_back_unchanged(swarm, laptops):
+    manager = swarm[0]
+    (shell.home(manager) / "access.yaml").write_text(example("roles.md", "policy"))
+
+    output = shell.run(manager, example("roles.md", "apply"))
+
+    assert "- grant of deployer in shop to group corp:shop" in output
+    assert "+ grant of viewer in blog to user dave" in output
+    assert output.endswith("yes\n")
+    assert json.loads((shell.home(manager) / "access.json").read_text())["Scopes"][1] == {
+        "Name": "blog"
+    }
+    assert "is unchanged" in shell.run(manager, "skep access apply access.json")
+
+
+def test_removing_the_policy_ends_logins(swarm, laptops):
+    assert shell.run(swarm[0], "skep access rm") == "- access control\n"
+
+    laptops[0].run("docker service ls", 1)
+    assert "since there is no access policy" in shell.run(swarm[2], "skep auth whoami")
