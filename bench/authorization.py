@@ -112,7 +112,9 @@ async def _time_us(app: ASGIApp, principal: Principal, path: str) -> float:
     start_s = time.perf_counter()
     for _ in range(_REQUESTS):
         state = {PRINCIPAL_KEY: principal}
-        await app({"type": "http", "method": "GET", "path": path, "state": state}, receive, send)
+        await app(
+            {"method": "GET", "path": path, "query_string": b"", "state": state}, receive, send
+        )
     return (time.perf_counter() - start_s) / _REQUESTS * 1e6
 
 

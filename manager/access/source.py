@@ -31,10 +31,14 @@ class StoreAccessSource:
     def __init__(self) -> None:
         self.store: ReplicatedStore | None = None
         self._finder = TaskFinder()
+        self._policy: AccessPolicy | None = None
+        self._policy_version = -1
 
     def get_policy(self) -> AccessPolicy | None:
-        """Return the policy, or None."""
-        return None if self.store is None else get_access_policy(self.store.view())
+        """Return the policy, or None. Each request asks several times, so it is cached."""
+        if self.store is not None and (view := self.store.view()).version != self._policy_version:
+            self._policy, self._policy_version = get_access_policy(view), view.version
+        return self._policy
 
     def get_authority(self) -> str | None:
         """Return the users' CA in PEM; "" before the first login, and None without a policy."""

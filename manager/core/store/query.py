@@ -134,10 +134,11 @@ class Rows(Generic[T]):
         return self.find_by_prefix(ref) if ref else []
 
     def _ids(self, keys: dict[str, str]) -> Collection[str]:
+        assert keys, "by() needs at least one key"
+        if len(keys) == 1:
+            ((name, key),) = keys.items()
+            return self._source.ids(name, self._key(name, key))
         id_sets = [self._source.ids(name, self._key(name, key)) for name, key in keys.items()]
-        assert id_sets, "by() needs at least one key"
-        if len(id_sets) == 1:
-            return id_sets[0]
         smallest, *others = sorted(id_sets, key=len)
         return [object_id for object_id in smallest if all(object_id in other for other in others)]
 
