@@ -77,9 +77,7 @@ class AuditLog:
         outcome = judge(request.operation, known.exchange, result, error)
         if known.error and outcome.result is AccessResult.SUCCEEDED:
             outcome = Outcome(AccessResult.FAILED, outcome.status, known.error)
-        # The other process sees only a disconnect when this one revokes the request.
-        is_own = not known.is_delegated or result is AccessResult.REVOKED
-        if is_own and is_end_recorded(known.opening, outcome.result):
+        if not known.is_delegated and is_end_recorded(known.opening, outcome.result):
             known.owned = known.owned or self._find_created(request, known)
             await self._write(request, known, outcome)
 

@@ -174,7 +174,7 @@ class AccessMiddleware:
         response = HeldResponse(send, record_opening)
         await response.serve(self._app, scope, receive)
         exchange.status, exchange.response = response.status, response.body
-        exchange.is_cut = response.is_cut
+        exchange.is_cut |= response.is_cut
         return response
 
 

@@ -92,7 +92,7 @@ def _search(api: ApiClient, args: argparse.Namespace, count: float) -> AuditPage
 
 def _format_row(record: AuditRecord) -> list[str]:
     is_plain = record.Operation.endswith(_PLAIN_SUFFIXES) or record.Operation in _EXECS
-    details = [] if is_plain else [record.Operation]
+    details = [] if is_plain and record.Kind != "access" else [record.Operation]
     details += [f"{key}={_format_detail(value)}" for key, value in record.Details.items()]
     cells = (record.User, record.From, f"{record.Verb} {record.Kind}", record.Object, record.Stack)
     return [

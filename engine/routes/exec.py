@@ -72,10 +72,12 @@ async def start_exec(http: Request, exec_id: str, request: StartBody, env: Conta
 
 
 def _annotate_exit(scope: Scope, env: ContainersEnv, exec_id: str) -> None:
-    """Add the exit code to the audit record, unless the command outlives its client."""
+    """Add the exit code to the audit record, or note that the command outlives its client."""
     with suppress(NoSuchExec):
         state = get_instance(env, exec_id).state
-        if state.exit_code is not None:
+        if state.exit_code is None and (known := get_annotations(scope)) is not None:
+            known.exchange.is_cut = True
+        elif state.exit_code is not None:
             error = "" if state.pid else "the command could not be started"
             annotate(scope, error=error, exit_code=state.exit_code)
 

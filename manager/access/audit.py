@@ -17,7 +17,7 @@ from api.access.rights import Rights
 from api.audit.core.query import AuditQuery, merge_pages
 from api.audit.search import encode_query
 from api.engineless import has_engine
-from api.errors import NotFound, SkepError, Unavailable
+from api.errors import Conflict, NotFound, SkepError, Unavailable
 from api.types.audit import AuditPage
 from api.types.nodes import NodeState
 from manager.core.objects.node import Node
@@ -148,6 +148,8 @@ async def _ask_daemon(env: AuditSearchEnv, node: Node, query: bytes) -> bytes:
         with closing(await env.open_stream(node.id, head)) as stream:
             _check_status((await stream.read_response()).status)
             body = await read_within_limit(_iter_chunks(stream), _MAX_PAGE_BYTES)
+    except Conflict as error:
+        raise Unavailable("its release of Skep keeps no audit log") from error
     except StreamBroken as error:
         raise Unavailable("the connection to it was lost") from error
     if body is None:

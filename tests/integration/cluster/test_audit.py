@@ -87,6 +87,17 @@ def test_each_request_of_a_user_is_recorded_once(
     assert "command=promote" in shell.run(swarm[0], example("audit.md", "search"))
 
 
+def test_exec_that_its_client_abandons_is_cancelled(swarm: Cluster, alice: UserClient) -> None:
+    [task] = wait_for_tasks(swarm[0], "shop_web", 1)
+
+    with alice.start("docker", "exec", task["ID"], "sh", "-c", "echo; sleep 1000") as process:
+        process.stdout.readline()
+        process.kill()
+
+    query = "verb=exec&result=cancelled"
+    wait_until(lambda: search(swarm[0], query, "User") == [("alice",)], "the end of the exec")
+
+
 def test_logins_and_unknown_tokens_are_recorded(swarm: Cluster, alice: UserClient) -> None:
     request_over_tls(swarm[2], "GET", "/info", headers={"Authorization": f"Bearer {SECRET}"})
 
@@ -164,7 +175,7 @@ def test_plugins_see_forwarded_and_tunnelled_requests(swarm: Cluster, alice: Use
     assert search(swarm[0], "operation=ContainerCreate&result=refused", "Node") == [("host2",)]
 
 
-def test_records_outlive_a_kill_and_are_shipped_once(
+def test_records_outlive_a_kill_and_are_shipped_after_an_outage(
     swarm: Cluster, alice: UserClient, tmp_path: Path
 ) -> None:
     leader, _, worker = swarm
