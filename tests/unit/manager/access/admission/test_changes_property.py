@@ -12,7 +12,7 @@ from contextlib import closing, suppress
 from typing import Any
 
 import msgspec
-from hypothesis import given, settings
+from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from agent.core.task_to_container import TaskContainer, TemplateNodeInfo, build_task_container
@@ -83,7 +83,7 @@ CHANGES = st.one_of(
     st.builds(
         mount,
         st.just("volume"),
-        disguised(*NAMES, "archive", "uploads"),
+        disguised("shop_x", "blog_x", "shop_admin_x", "mine", "archive", "uploads"),
         disguised("/v", "/proc/sys"),
     ),
     st.builds(
@@ -100,10 +100,10 @@ CHANGES = st.one_of(
         port, st.sampled_from([0, 443, 7999, 8000, 8100]), st.sampled_from(["ingress", "host"])
     ),
     st.builds(host, st.sampled_from(["a.shop.test", "blog.shop.test/a", "www.test", "bank.test"])),
-    st.sampled_from([labels(CANARY), container(Image=BROKEN), replicas(2), {}]),
 )
 SERVICES = st.sampled_from(["shop_web", "shop_web", "shop_agent", "shop_former", "blog_web"])
-SPECS = st.lists(CHANGES, min_size=1, max_size=2)
+HARMLESS_CHANGES = st.sampled_from([{}, labels(CANARY), container(Image=BROKEN), replicas(2)])
+SPECS = st.tuples(CHANGES, HARMLESS_CHANGES)
 WRITES = st.one_of(
     st.tuples(st.just("create"), st.sampled_from(["shop_a", "shop_b", "db", "blog_a"]), SPECS),
     st.tuples(st.sampled_from(["update", "deploy"]), SERVICES, SPECS),
@@ -113,9 +113,10 @@ WRITES = st.one_of(
         SERVICES,
         st.none(),
     ),
+    st.tuples(st.just("rotate"), st.sampled_from(["shop_key", "blog_x", "shared"]), st.none()),
     st.tuples(
-        st.sampled_from(["rotate", "network", "vault"]),
-        st.sampled_from([*NAMES, "host", "shop_key"]),
+        st.sampled_from(["network", "vault"]),
+        st.sampled_from([*NAMES, "host"]),
         st.none(),
     ),
 )
@@ -145,7 +146,7 @@ def populate(teams: Teams) -> None:
     teams.wait(1)
 
 
-def write(teams: Teams, verb: str, name: str, changes: list[Json] | None) -> None:
+def write(teams: Teams, verb: str, name: str, changes: tuple[Json, ...] | None) -> None:
     """Make one request as the deployer."""
     env, marked = teams.env_of("alice"), [IN_SHOP, container(Args=[MARK]), *(changes or ())]
     if teams.find(name) is None and verb in ("update", "replace", "undo"):
@@ -182,7 +183,8 @@ def is_foreign(name: str) -> bool:
 
 def list_foreign_objects(view: View) -> list[Any]:
     stored = (*view.services, *view.secrets, *view.configs, *view.networks)
-    return [o.spec for o in stored if is_foreign(o.spec.Name) or o.spec.Name in ("shared", "proxy")]
+    listed = (view.secrets.find(name="shared"), view.networks.find(name="proxy"))
+    return [o.spec for o in stored if is_foreign(o.spec.Name) or o in listed]
 
 
 def is_marked(view: View, spec: TaskSpec) -> bool:
@@ -291,16 +293,18 @@ def iter_escapes(view: View, task: Task) -> Iterator[str]:
         yield "host name"
 
 
-@settings(max_examples=max(settings().max_examples // 2, 50), deadline=None)
-@given(st.lists(WRITES, min_size=8, max_size=16))
-def test_deployer_without_entitlements_stays_in_the_scope(writes):
+# Each example starts a cluster, so shrinking a failure would take minutes.
+@settings(max_examples=settings().max_examples // 2, phases=[Phase.generate])
+@given(st.lists(WRITES, min_size=8, max_size=12), st.lists(CHANGES, min_size=12, max_size=12))
+def test_deployer_without_entitlements_stays_in_the_scope(writes, new_services):
+    creates = [("create", f"shop_new{n}", (change,)) for n, change in enumerate(new_services)]
     with closing(Teams()) as teams:
         populate(teams)
         foreign, seen = list_foreign_objects(teams.view), {task.id for task in teams.view.tasks}
-        for step in (*writes, None):
-            if step is not None:
+        for steps in (*([step] for step in writes), creates):
+            for step in steps:
                 write(teams, *step)
-            teams.wait(1 if step else 30)  # failed updates and deploys roll back
+            teams.wait(20 if steps is creates else 1)  # failed updates and deploys roll back
             view = teams.view
             for task in view.tasks:
                 if task.id not in seen and is_marked(view, task.spec):
