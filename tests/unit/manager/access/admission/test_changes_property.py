@@ -84,8 +84,8 @@ CHANGES = st.one_of(
         mount,
         st.just("volume"),
         disguised("shop_x", "blog_x", "shop_admin_x", "mine", "archive", "uploads"),
-        disguised("/v", "/proc/sys"),
     ),
+    st.builds(mount, st.just("tmpfs"), st.just(""), disguised("/v", "/proc/sys")),
     st.builds(
         local_volume,
         type=st.sampled_from(["none", "tmpfs"]),
