@@ -95,7 +95,7 @@ def test_table_has_every_label_that_the_managers_read() -> None:
     sources = "".join(path.read_text() for path in Path(manager.__file__).parent.rglob("*.py"))
     names = set(re.findall(r'"(skep\.[a-z_.-]*[a-z])"', sources))
     names -= {"skep.acme", "skep.autoscale", "skep.http", "skep.rollout"}
-    names -= {"skep.host", "skep.identity", "skep.socket", "skep.vault"}
+    names -= {"skep.host", "skep.identity", "skep.join-token", "skep.socket", "skep.vault"}
     names -= {"skep.secrets.env"}
     names |= {policy.PREFIX + key for key in policy._PARSERS}
 
