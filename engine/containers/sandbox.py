@@ -41,6 +41,7 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
         path = _joined_netns_path(env, record, ref)
         return Sandbox(netns_path=path, endpoints={}, ports={}) if path else None
     endpoints = _endpoints_to_create(env, record)
+    scopes = env.scopes.get_index()
     request = SandboxRequest(
         container_id=record.id,
         container_name=record.name,
@@ -55,6 +56,7 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
             env.files.host_resolv_conf(), record.host_config.Dns or env.settings.current.dns
         ),
         owner=_user_namespace(env, record),
+        is_in_scope=scopes is not None and record.stack in scopes.by_stack,
     )
     sandbox = await open_sandbox(env.networks, request)
     if mode == "none":

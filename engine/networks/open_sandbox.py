@@ -80,6 +80,7 @@ async def _open(
             port_requests=port_requests,
             exposed=sorted(request.exposed),
             nameservers=list(request.nameservers),
+            is_in_scope=request.is_in_scope,
         )
         # On rollback, `after_leave` runs after the sandbox has been unregistered.
         undo.push_async_callback(env.drivers.after_leave, record, endpoints)

@@ -127,7 +127,7 @@ class SandboxRecord(Struct, frozen=True, kw_only=True):
 
     `port_requests` and `exposed` come from the container's configuration. `nameservers` are the
     upstream servers of its resolver. `has_exited` is only set in memory, once the container has
-    exited and its disconnect events have been published.
+    exited and its disconnect events have been published. `is_in_scope`: a scope owns it.
     """
 
     container_id: str
@@ -139,4 +139,5 @@ class SandboxRecord(Struct, frozen=True, kw_only=True):
     exposed: list[str] = field(default_factory=list)
     hostname: str = ""
     nameservers: list[str] = field(default_factory=list)
+    is_in_scope: bool = False
     has_exited: bool = field(default=False, name="is_left")

@@ -40,6 +40,7 @@ class SandboxRequest:
     nameservers: tuple[str, ...] = ()
     owner: UserNamespace | None = None
     needs_gwbridge: bool = False
+    is_in_scope: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

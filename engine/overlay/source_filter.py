@@ -65,7 +65,10 @@ def _collect_sources(env: OverlayEnv, network: NetworkRecord) -> dict[str, Permi
                 settings = endpoint.settings
                 addresses = settings.IPAddress, settings.GlobalIPv6Address
                 sources[endpoint.link] = PermittedSource(
-                    settings.MacAddress, tuple(filter(None, addresses))
+                    settings.MacAddress,
+                    tuple(filter(None, addresses)),
+                    # All scopes share the ingress network, but need it only to accept connections.
+                    may_connect=not (sandbox.is_in_scope and network.is_ingress),
                 )
     return sources
 

@@ -94,6 +94,27 @@ def test_each_team_deploys_and_debugs_its_stack_on_the_workers(swarm, laptops):
     assert swarm[0].docker("ps", "-q").stdout == ""
 
 
+def test_tasks_answer_on_published_ports_but_cannot_connect_on_the_ingress_network(swarm, laptops):
+    manager = swarm[0]
+    (attachment,) = (
+        attachment
+        for attachment in running_tasks(manager, "blog_web")[0]["NetworksAttachments"]
+        if attachment["Network"]["Spec"]["Name"] == "ingress"
+    )
+    address = attachment["Addresses"][0].partition("/")[0]
+
+    shell.run(
+        manager, f"curl -fsS --noproxy '*' --retry 9 --retry-all-errors {manager.address}:8100"
+    )
+    output = laptops[0].run(f"docker exec shop_web.1 busybox nc -w 1 {address} 80", 1)
+
+    assert "timed out" in output
+    for worker in (swarm[1], swarm[2]):
+        wait_until(
+            lambda host=worker: host.get("/skep/networks/differences") == [], "no difference"
+        )
+
+
 def test_team_sees_nothing_of_the_other(laptops):
     lists = ("stack ls", "service ls", "secret ls", "network ls", "node ps host1 host2")
     commands = [*(f"docker {command}" for command in lists), "skep status", "skep top"]

@@ -10,6 +10,7 @@ The table's sets:
 
     own4, own6   link . MAC . address    permitted sources; own6 includes the link-local address
     claims6      link . address          addresses that a link may advertise in NDP, as integers
+    serving      link                    links that may accept connections, but open none
 
 The bridge carries IPv4, IPv6 and ARP only. VLAN-tagged frames are filtered by their payload.
 """
@@ -30,19 +31,28 @@ TABLE = "skep-sources"
 _LINK_LOCAL = "fe80::/10"
 # ICMPv6 (protocol 58) is matched with `meta`, because nft's `icmpv6` match misses VLAN-tagged
 # frames. Its types 134, 136 and 137 are router advertisement, neighbour advertisement and redirect.
+# The chain `opening` drops TCP's SYN and SCTP's INIT, and TCP fragments, which could hide a SYN.
 _CONTENT = """
 set own4 {{ type ifname . ether_addr . ipv4_addr; }}
 set own6 {{ type ifname . ether_addr . ipv6_addr; }}
 set claims6 {{ typeof iifname . @th,64,128; }}
+set serving {{ type ifname; }}
 chain arriving {{
     type filter hook prerouting priority 0; policy accept;
     iifname "vx*" accept
+    iifname @serving jump opening
     iifname . ether saddr . ip saddr @own4 accept
     meta protocol ip6 meta l4proto 58 @th,0,8 {{ 134, 136, 137 }} goto claims
     iifname . ether saddr . ip6 saddr @own6 accept
     iifname . arp saddr ether . arp saddr ip @own4 accept
     {external_rules}
     counter drop
+}}
+chain opening {{
+    meta l4proto 6 @th,104,8 & 0x12 == 0x02 counter drop
+    meta l4proto 132 @th,96,8 1 counter drop
+    ip protocol 6 ip frag-off & 0x3fff != 0 counter drop
+    meta l4proto 6 exthdr frag exists counter drop
 }}
 chain claims {{
     @th,0,8 136 iifname . @th,64,128 @claims6 accept
@@ -64,6 +74,7 @@ class PermittedSource(Struct, frozen=True):
 
     mac: str
     addresses: tuple[str, ...]
+    may_connect: bool = True
 
 
 class SourceFilter:
@@ -143,6 +154,8 @@ def derive_link_local(mac: str) -> str:
 
 def _build_elements(link: str, source: PermittedSource) -> Iterable[tuple[str, str]]:
     name = f'"{link}"'
+    if not source.may_connect:
+        yield "serving", name
     for address in source.addresses:
         if get_ip_version(address) == 4:
             yield "own4", f"{name} . {source.mac} . {address}"
