@@ -145,8 +145,8 @@ bench-secrets: test-environment ## measure reloads, synced and leased secrets, a
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 
-bench-access: test-environment ## measure authorization, and lists that are filtered by scope
-	@missed=0; for name in authorization access_lists; do \
+bench-access: test-environment ## measure authorization, lists that are filtered by scope, and revocation
+	@missed=0; for name in authorization access_lists revocation; do \
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 
