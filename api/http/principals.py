@@ -1,4 +1,4 @@
-"""Identify a request's principal at the listener, and pass it on to the next hop.
+"""Read a request's principal and rights from its scope, and pass the principal to the next hop.
 
 A client's own headers never count. Only the manager's socket reads the principal from headers, and
 only if its peer is root or the manager's user. The daemon inserts its headers first, so they take
@@ -10,11 +10,10 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from starlette.types import Scope
 
-from api.access.credentials import compute_credential_id, find_bearer_token, is_authority_name
 from api.access.principal import (
     SYSTEM,
     Principal,
@@ -24,7 +23,6 @@ from api.access.principal import (
 )
 from api.access.request import AccessRequest, Annotations, Detail
 from api.http.hijack import get_connection
-from api.http.unix_peers import identify_unix_peer, is_unix_peer
 
 if TYPE_CHECKING:
     from api.access.rights import Rights
@@ -41,7 +39,6 @@ ACCESS_KEY: Final = "access"
 
 Header = tuple[bytes, bytes]
 
-AUTHORIZATION_HEADER: Final = b"authorization"
 _PRINCIPAL_HEADER = b"skep-principal"
 # Releases before 0.3.0 send and read only this header.
 _AUTHOR_HEADER = b"skep-author"
@@ -137,46 +134,3 @@ def _parse_principal_headers(headers: list[Header]) -> Principal:
         if name == _AUTHOR_HEADER:  # the daemon is older, so any later header is the client's
             return Principal(PrincipalKind.UNVERIFIED, value.decode("latin-1"))
     return SYSTEM
-
-
-def identify_peer(transport: Any) -> Principal:
-    """Return the principal at the other end of a connection. A Unix user has no groups yet."""
-    if is_unix_peer(transport):
-        return identify_unix_peer(transport)
-    address = str((transport.get_extra_info("peername") or ("",))[0])
-    certificate = transport.get_extra_info("peercert")
-    if not certificate:
-        context = transport.get_extra_info("sslcontext")
-        must_log_in = context is not None and context.requires_login
-        kind = PrincipalKind.UNAUTHENTICATED if must_log_in else PrincipalKind.ANONYMOUS
-        return Principal(kind, address, address=address)
-    subject = certificate.get("subject", ())
-    name = ("a client with a certificate", *_list_attributes(subject, "commonName"))[-1]
-    if any(map(is_authority_name, _list_attributes(certificate.get("issuer", ()), "commonName"))):
-        der = transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
-        return Principal(
-            PrincipalKind.LOGIN, name, address=address, credential_id=compute_credential_id(der)
-        )
-    groups = _list_attributes(subject, "organizationName")
-    return Principal(PrincipalKind.CERTIFICATE, name, address=address, groups=groups)
-
-
-def take_bearer_token(scope: Scope) -> None:
-    """Remove a request's Authorization headers. On TCP, a token of Skep becomes its principal."""
-    headers: list[Header] = scope["headers"]
-    tokens = [find_bearer_token(value) for name, value in headers if name == AUTHORIZATION_HEADER]
-    headers[:] = [header for header in headers if header[0] != AUTHORIZATION_HEADER]
-    token = next(filter(None, tokens), None)
-    if token is not None and scope["client"] is not None:
-        address = scope["client"][0]
-        scope["state"][PRINCIPAL_KEY] = Principal(
-            PrincipalKind.TOKEN,
-            address,
-            address=address,
-            credential_id=compute_credential_id(token),
-        )
-
-
-def _list_attributes(name: Iterable[Iterable[tuple[str, str]]], key: str) -> tuple[str, ...]:
-    """Return the values of an attribute in a certificate's subject or issuer."""
-    return tuple(value for part in name for attribute, value in part if attribute == key)

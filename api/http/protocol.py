@@ -3,7 +3,8 @@
 uvicorn's parser treats all input as HTTP, so it is fed only the current request's head and body.
 Later bytes are buffered. They become the next request once the response is complete, or the start
 of the raw stream if the connection is hijacked. The `Upgrade` header is removed before parsing, so
-that the body of an upgrade request is read like any other.
+that the body of an upgrade request is read like any other. The trailers of a chunked body are
+discarded.
 """
 
 from __future__ import annotations
@@ -23,12 +24,8 @@ from api.access.principal import Principal
 from api.http.hangup import HangupWatch
 from api.http.header_case import CanonicalHeaderTransport
 from api.http.hijack import CONNECTION_EXTENSION
-from api.http.principals import (
-    AUTHORIZATION_HEADER,
-    BEHIND_DAEMON_KEY,
-    identify_peer,
-    take_bearer_token,
-)
+from api.http.peers import AUTHORIZATION_HEADER, identify_peer, take_bearer_token
+from api.http.principals import BEHIND_DAEMON_KEY
 from api.http.raw_stream import RawStream
 from api.http.send_buffer import enlarge_send_buffer
 from api.http.unix_peers import is_unix_peer, peer_process_name, start_group_lookup
@@ -43,6 +40,7 @@ DISCARD_LIMIT_BYTES = 32 << 20
 HEAD_TIMEOUT_S = 300.0
 
 _END_OF_HEAD = b"\r\n\r\n"
+_HEAD_TOO_LARGE = "431 Request Header Fields Too Large"
 _LAST_CHUNK = b"0\r\n\r\n"
 # Since API 1.53, gRPC clients may open a connection directly with the HTTP/2 preface.
 _HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\n"
@@ -90,12 +88,14 @@ class HijackProtocol(HttpToolsProtocol):
         self.partial_request = b""
         self._remaining_body_bytes = 0
         self._drained_bytes = 0
+        self._framing_bytes = 0
         self._is_chunked = False
         self._is_request_complete = False
         self._read_ahead = bytearray()
         self._eof = False
         self._has_http2_preface = False
         self._is_closing = False
+        self._has_unread_responses = False
         self._hangup_watch: HangupWatch | None = None
         self._head_timer: asyncio.TimerHandle | None = None
         self._group_lookup: asyncio.Future[Principal] | None = None
@@ -167,6 +167,7 @@ class HijackProtocol(HttpToolsProtocol):
         if has_authorization:
             take_bearer_token(self.scope)  # type: ignore[arg-type] # uvicorn's type for a scope
         super().on_headers_complete()
+        self.headers = []  # uvicorn would add the trailers to the scope's headers
         self.cycle.transport = CanonicalHeaderTransport(self.transport)  # type: ignore[assignment] # it has the methods that uvicorn calls
         if self.wants_upgrade:
             # After a refused upgrade, the remaining bytes were meant as raw data, and must not
@@ -190,10 +191,17 @@ class HijackProtocol(HttpToolsProtocol):
         return peer_process_name(self.transport)
 
     def on_message_begin(self) -> None:
-        """Reset the per-request state."""
+        """Reset the per-request state. Errors: HttpParserError."""
+        if self.phase is RequestPhase.CHUNKED_BODY:
+            raise httptools.HttpParserError  # this head has bypassed `consume_head` and its limits
         super().on_message_begin()
         self._is_request_complete = self._is_chunked = False
-        self._remaining_body_bytes = self._drained_bytes = 0
+        self._remaining_body_bytes = self._drained_bytes = self._framing_bytes = 0
+
+    def on_body(self, body: bytes) -> None:
+        """Pass a part of the body to the application."""
+        self._framing_bytes = 0
+        super().on_body(body)
 
     def on_message_complete(self) -> None:
         """Record that the parser has reached the end of the request."""
@@ -203,14 +211,15 @@ class HijackProtocol(HttpToolsProtocol):
     def on_response_complete(self) -> None:
         """Process any input that was buffered during the response."""
         super().on_response_complete()
-        if self.phase is not RequestPhase.READ_AHEAD or self.transport.is_closing():
-            return
-        self.phase = RequestPhase.HEAD
-        if self._read_ahead:
-            buffered, self._read_ahead = bytes(self._read_ahead), bytearray()
-            self.data_received(buffered)
-        elif self._eof:
-            self.transport.close()
+        if self.phase is RequestPhase.READ_AHEAD:
+            self._read_next_request()
+
+    def resume_writing(self) -> None:
+        """Continue with a request that has waited for the client to read earlier responses."""
+        super().resume_writing()
+        if self._has_unread_responses:
+            self.flow.resume_reading()
+            self._read_next_request()
 
     def send_response(self, status: int, headers: bytes, content: bytes) -> None:
         """Send a complete response; `headers` are lines that end in CRLF."""
@@ -266,7 +275,7 @@ class HijackProtocol(HttpToolsProtocol):
         end = buffered.find(_END_OF_HEAD)
         size = len(buffered) if end < 0 else end
         if size > HEAD_LIMIT_BYTES:
-            self._reject("431 Request Header Fields Too Large")
+            self._reject(_HEAD_TOO_LARGE)
             return b""
         if end < 0:
             self.buffer_partial(buffered)
@@ -297,6 +306,18 @@ class HijackProtocol(HttpToolsProtocol):
         self.flow.resume_reading()
         self.data_received(data)
 
+    def _read_next_request(self) -> None:
+        """Process buffered input, unless its responses would pile up in the write buffer."""
+        self._has_unread_responses = self.flow.write_paused
+        if self._has_unread_responses or self.transport.is_closing():
+            return
+        self.phase = RequestPhase.HEAD
+        if self._read_ahead:
+            buffered, self._read_ahead = bytes(self._read_ahead), bytearray()
+            self.data_received(buffered)
+        elif self._eof:
+            self.transport.close()
+
     def _start_body(self) -> None:
         if self._is_request_complete:
             self._finish_request()
@@ -322,9 +343,12 @@ class HijackProtocol(HttpToolsProtocol):
         """Feed the parser only up to a possible end of the body, and never any bytes after it."""
         end = data.find(_LAST_CHUNK)
         cut = len(data) if end < 0 else end + len(_LAST_CHUNK)
+        self._framing_bytes += cut
         self._feed(data[:cut] if cut < len(data) else data)
         if self._is_request_complete:
             self._finish_request()
+        elif self._framing_bytes > HEAD_LIMIT_BYTES:  # the parser buffers trailers without a limit
+            self._reject(_HEAD_TOO_LARGE)
         return data[cut:]
 
     def _limit_drain(self, size: int) -> None:
@@ -335,7 +359,9 @@ class HijackProtocol(HttpToolsProtocol):
                 self._close_gracefully()
 
     def _finish_request(self) -> None:
-        self.phase = RequestPhase.HEAD if self.cycle.response_complete else RequestPhase.READ_AHEAD
+        self.phase = RequestPhase.READ_AHEAD
+        if self.cycle.response_complete:
+            self._read_next_request()
 
     def _feed(self, data: bytes) -> None:
         try:
