@@ -22,7 +22,7 @@ from api.access.documents import AccessUpdate
 from api.access.principal import Principal, PrincipalKind
 from api.access.request import OwnedObject
 from api.audit.recorder import AuditEnv, AuditRecorder
-from api.http.app import AccessMiddleware
+from api.http.access_middleware import AccessMiddleware
 from api.http.enforcer import PolicyEnforcer
 from api.http.principals import PRINCIPAL_KEY
 from api.types.access import AccessPolicy, AccessScope, Credential, CredentialKind, Grant, User

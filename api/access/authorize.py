@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from api.access.grants import NO_POLICY, GrantIndex
 from api.access.identity import AccessSource, Identity, identify
-from api.access.operation import Reach
+from api.access.operation import Reach, Transfer
 from api.access.principal import Principal, PrincipalKind
 from api.access.request import AccessRequest, OwnedObject
 from api.access.rights import AdminRequired, MissingRight, Rights
@@ -62,6 +62,11 @@ class RoleCheck:
             return False
         if rights.is_admin or request.rights is None:
             return rights.is_admin
+        # A write is yet to be judged by the limits of the scopes with which it began.
+        scopes, earlier = rights.scopes, request.rights.scopes
+        is_stream = request.operation.transfer is not Transfer.BUFFERED
+        if not is_stream and scopes is not earlier and scopes.by_name != earlier.by_name:
+            return False
         if request.owned is None:
             return rights.covers(request.rights)
         stack = request.owned.stack

@@ -43,6 +43,10 @@ class Authorizer(Protocol):
         """Return if the request is allowed. Errors: Forbidden, Unauthenticated, NotFound."""
         ...
 
+    def reauthorize(self, request: AccessRequest) -> None:
+        """Return if an allowed request has kept its rights. Errors: PermissionDenied."""
+        ...
+
     def track(self, request: AccessRequest) -> Callable[[], None]:
         """Cancel the current task if the request loses its rights, until the result is called."""
         ...

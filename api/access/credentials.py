@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from typing import Final
 
 TOKEN_PREFIX: Final = "skep_"  # noqa: S105 - not a password
 ONE_TIME_TOKEN_PREFIX: Final = f"{TOKEN_PREFIX}once_"
 AUTHORITY_NAME: Final = "Skep users"
 """The common name of the users' CA. A certificate with this issuer is always a login's."""
+_TOKEN: Final = re.compile(rf"({ONE_TIME_TOKEN_PREFIX}|{TOKEN_PREFIX})[0-9a-f]{{64}}")
+
+
+def hide_tokens(text: str) -> str:
+    """Replace the tokens in a text, in which a user may have pasted one by mistake."""
+    return _TOKEN.sub(r"\1hidden", text)
 
 
 def compute_credential_id(content: bytes) -> str:

@@ -30,7 +30,7 @@ class FailureLimiter:
 
     def count_failure(self, address: str, reason: str, now_s: float) -> None:
         """Count a failure at a monotonic time. Errors: TooManyFailures if it exceeds the limit."""
-        key = _to_network(address)
+        key = to_client_network(address)
         empty_at_s = max(self._empty_at_s.pop(key, now_s), now_s)
         wait_s = empty_at_s - now_s - (BURST - 1) * INTERVAL_S
         self._empty_at_s[key] = empty_at_s if wait_s > 0 else empty_at_s + INTERVAL_S
@@ -40,7 +40,7 @@ class FailureLimiter:
             raise TooManyFailures(reason, math.ceil(wait_s))
 
 
-def _to_network(address: str) -> str:
+def to_client_network(address: str) -> str:
     """Return an IPv4 address, or the /64 of an IPv6 address, all of which one client may own."""
     with suppress(ValueError):
         parsed = IPv6Address(address)

@@ -21,14 +21,12 @@ from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from api.access.control import ALLOW_ALL, AccessControl, PageNotFound
-from api.access.request import AccessRequest
 from api.errors import Forbidden, InvalidArgument, SkepError, TooManyFailures
+from api.http.access_middleware import AccessMiddleware
 from api.http.authentication import AuthenticationGate
 from api.http.bodies import BufferedResponse, EmptyResponse
 from api.http.dispatch import Dispatcher
-from api.http.held_response import HeldResponse
 from api.http.hijack import get_connection
-from api.http.principals import ACCESS_KEY, get_principal
 from api.versions import CURRENT, format_version, split_version
 
 log = structlog.get_logger(__name__)
@@ -132,55 +130,6 @@ class ApiMiddleware:
                 _abort_connection(scope)
             else:
                 await _send_error(send, failure)
-
-
-class AccessMiddleware:
-    """Authorizes each request before `app` serves it, and records its result."""
-
-    def __init__(self, app: ASGIApp, access: AccessControl) -> None:
-        self._app = app
-        self._access = access
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve one request. Errors: those of `AccessControl.check`, and of the route."""
-        principal = get_principal(scope)
-        path = scope["path"]
-        if not self._access.is_needed(principal, path):
-            await self._app(scope, receive, send)
-            return
-        check = self._access.check(principal, scope["method"], path, scope["query_string"])
-        async with check as request:
-            scope["state"][ACCESS_KEY] = request
-            if request is not None and request.owned is not None and request.owned.id:
-                scope["path"] = _replace_target(scope["path"], request, request.owned.id)
-            if request is None or request.annotations is None:
-                await self._app(scope, receive, send)
-                return
-            response = await self._serve_recorded(request, scope, receive, send)
-        await response.release()  # only now, so that no acknowledged request lacks its record
-
-    async def _serve_recorded(
-        self, request: AccessRequest, scope: Scope, receive: Receive, send: Send
-    ) -> HeldResponse:
-        recorder, known = self._access.recorder, request.annotations
-        assert recorder is not None
-        assert known is not None
-        exchange = known.exchange
-
-        async def record_opening() -> None:
-            exchange.status = response.status
-            await recorder.record_opening(request)
-
-        response = HeldResponse(send, record_opening)
-        await response.serve(self._app, scope, receive)
-        exchange.status, exchange.response = response.status, response.body
-        exchange.is_cut |= response.is_cut
-        return response
-
-
-def _replace_target(path: str, request: AccessRequest, object_id: str) -> str:
-    start = request.operation.path.index("{")
-    return path[:start] + object_id + path[start + len(request.target) :]
 
 
 def _preprocess(scope: Scope) -> BufferedResponse | None:

@@ -17,6 +17,7 @@ from api.access.table import find_operation
 from api.errors import TooManyFailures
 from api.http.bodies import read_body, replay_body
 from api.http.principals import get_principal
+from api.http.unknown_clients import ON_AUTHENTICATED_KEY
 
 MAX_PUBLIC_BODY_BYTES: Final = 128 << 10
 _BODY_TIMEOUT_S: Final = 30.0
@@ -39,9 +40,13 @@ class AuthenticationGate:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. Errors: Unauthenticated, PageNotFound, BodyTooLarge."""
-        if scope["client"] is not None and self._is_unknown(principal := get_principal(scope)):
-            await self._require_public(principal, scope["method"], scope["path"])
-            receive = await _buffer_body(scope, receive)
+        if scope["client"] is not None:
+            principal, state = get_principal(scope), scope["state"]
+            if self._is_unknown(principal):
+                await self._require_public(principal, scope["method"], scope["path"])
+                receive = await _buffer_body(scope, receive)
+            elif ON_AUTHENTICATED_KEY in state and principal.kind is not PrincipalKind.ANONYMOUS:
+                state[ON_AUTHENTICATED_KEY]()
         await self._app(scope, receive, send)
 
     def _is_unknown(self, principal: Principal) -> bool:

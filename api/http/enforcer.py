@@ -7,8 +7,10 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from api.access.operation import Reach
 from api.access.principal import Principal, PrincipalKind
 from api.access.request import AccessRequest
+from api.errors import PermissionDenied
 
 if TYPE_CHECKING:
     from api.access.authorize import FindOwner, RoleCheck
@@ -64,6 +66,12 @@ class PolicyEnforcer:
         """Return if the request is allowed. Errors: Forbidden, Unauthenticated, NotFound."""
         self.roles.authorize(request, self._now_s())
 
+    def reauthorize(self, request: AccessRequest) -> None:
+        """Return if an allowed request has kept its rights. Errors: PermissionDenied."""
+        if request.operation.reach is not Reach.PUBLIC and self._has_lost_rights(request):
+            request.is_revoked = True
+            raise PermissionDenied("the user's rights changed while the request was being sent")
+
     def track(self, request: AccessRequest) -> Callable[[], None]:
         """Cancel the current task if the request loses its rights, until the result is called."""
         task = asyncio.current_task()
@@ -83,12 +91,13 @@ class PolicyEnforcer:
 
     def end_revoked_streams(self) -> None:
         """Cancel the streams that have lost their rights. Call this when the source changes."""
-        now_s = self._now_s()
         for request, _ in list(self._streams.values()):
-            if self.is_enforced(request.principal) and not self.roles.is_still_allowed(
-                request, now_s
-            ):
+            if self._has_lost_rights(request):
                 self._end_stream(request)
+
+    def _has_lost_rights(self, request: AccessRequest) -> bool:
+        is_enforced = self.is_enforced(request.principal)
+        return is_enforced and not self.roles.is_still_allowed(request, self._now_s())
 
     def _end_stream(self, request: AccessRequest) -> None:
         if (stream := self._streams.pop(id(request), None)) is not None:

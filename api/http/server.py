@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import ssl
 from collections.abc import Sequence
 from functools import partial
 
@@ -17,6 +18,7 @@ from api.http.protocol import HijackProtocol
 from api.http.server_tls import GetAuthority, ServerTls
 from api.http.shortcut import Shortcut, ShortcutProtocol
 from api.http.tls import TlsProtocol
+from api.http.unknown_clients import ON_AUTHENTICATED_KEY, UnknownClients
 
 # Long, because closing an idle connection races with the client's reuse of it and fails a request.
 KEEP_ALIVE_S = 3600
@@ -46,6 +48,7 @@ class ApiServer:
         self._listeners = listeners
         self.tls = next(filter(None, (listener.tls for listener in listeners)), None)
         """The TLS settings that the ports share; None without a TLS port."""
+        self._unknown_clients = UnknownClients()
         self._servers: list[asyncio.Server] = []
         self._state = ServerState()
         self._state.default_headers = headers
@@ -106,5 +109,13 @@ class ApiServer:
         return ShortcutProtocol(self._config, self._state, {}, self._shortcut)
 
     def _create_protocol(self, tls: ServerTls | None) -> asyncio.Protocol:
-        http = HijackProtocol(self._config, self._state, self._request_state)
-        return http if tls is None else TlsProtocol(tls.get_context(), http)
+        request_state: dict[str, object] = {**self._request_state}
+        http = HijackProtocol(self._config, self._state, request_state)
+        if tls is None:
+            return http
+        context = tls.get_context()
+        if context.verify_mode != ssl.CERT_OPTIONAL:  # without a policy, the handshake decides
+            return TlsProtocol(context, http)
+        protocol = TlsProtocol(context, http, self._unknown_clients)
+        request_state[ON_AUTHENTICATED_KEY] = partial(self._unknown_clients.discard, protocol)
+        return protocol

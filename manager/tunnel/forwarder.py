@@ -17,7 +17,7 @@ from api.access.operation import Operation, Transfer
 from api.access.redactor import Redactor
 from api.access.table import find_operation
 from api.errors import Conflict, NoSuchContainer, SkepError, Unavailable
-from api.http.app import AccessMiddleware
+from api.http.access_middleware import AccessMiddleware
 from api.http.bodies import EncodedJsonResponse, JsonResponse, while_connected
 from api.http.principals import delegate_record, get_access_request, get_rights
 from api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted

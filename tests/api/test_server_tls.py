@@ -11,7 +11,7 @@ import ssl
 import subprocess
 import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, closing
+from contextlib import AsyncExitStack, ExitStack, closing
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -27,13 +27,13 @@ from api.access.request import OwnedObject
 from api.http import server_tls
 from api.http.app import Api
 from api.http.authentication import MAX_PUBLIC_BODY_BYTES
-from api.http.bodies import JsonResponse
+from api.http.bodies import JsonResponse, read_body
 from api.http.enforcer import PolicyEnforcer
 from api.http.listeners import ListenerAccess, TcpAddress, listen
 from api.http.principals import get_access_request, get_principal
 from api.http.server import ApiServer
 from api.http.server_tls import ServerTls, TlsFiles
-from api.types.access import AccessPolicy, Credential, CredentialKind, User
+from api.types.access import AccessPolicy, Credential, CredentialKind, Grant, User
 from manager.access.logins.authority import create_authority, sign_certificate
 from pki.certificates import to_der, to_pem
 from pki.keys import key_to_pem, new_key
@@ -132,6 +132,10 @@ def create_app(source: Source, forwarded: list[str]) -> Api:
         checked, principal = get_access_request(request.scope), get_principal(request.scope)
         facts = {"user": checked.user, "kind": principal.kind, "groups": principal.groups}
         return JsonResponse({**facts, "headers": list(request.headers)})
+
+    @app.post("/containers/create")
+    async def create(request: Request) -> JsonResponse:
+        return JsonResponse(len(await read_body(request)), 201)
 
     def add_forwarder(inner: Any) -> Any:
         async def forward(scope: Any, receive: Any, send: Any) -> None:
@@ -290,6 +294,34 @@ async def test_wrong_tokens_are_limited_and_the_valid_one_still_works(
     assert [reply["status"] for reply in (*wrong, valid)] == [401] * BURST + [429, 200]
     assert 0 < int(wrong[-1]["wait"]) <= 3600
     assert port.forwarded == ["/version"]
+
+
+async def test_unknown_clients_displace_only_each_other(open_port, monkeypatch) -> None:
+    monkeypatch.setattr("api.http.unknown_clients.MAX_CONNECTIONS", 2)
+    port = await open_port()
+    with ExitStack() as stack:
+        connections = []
+        for client in (port.log_in(), *[port.create_client()] * 3):
+            connections.append(stack.enter_context(closing(await port.connect(client))))
+            await get(connections[-1])
+        user, oldest, *others = connections
+
+        with pytest.raises(REFUSED):
+            await get(oldest)
+        assert [(await get(kept))["status"] for kept in (user, *others)] == [200, 401, 401]
+
+
+async def test_body_that_arrives_after_a_revocation_is_refused(open_port) -> None:
+    port = await open_port()
+    port.source.policy = AccessPolicy(Grants=[Grant(User="alice", Role="admin", Scope="*")])
+    with closing(await port.connect(port.log_in())) as connection:
+        connection.request("POST", "/containers/create", headers={"Content-Length": "2"})
+        await until(lambda: bool(port.forwarded))
+
+        port.source.credentials.clear()
+        connection.send(b"{}")
+
+        assert (await asyncio.to_thread(connection.getresponse)).status == 403
 
 
 async def test_unknown_client_cannot_send_a_large_body(open_port) -> None:

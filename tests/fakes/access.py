@@ -42,6 +42,9 @@ class FakeAuditLog:
     def is_authenticated(self, principal: Principal) -> bool:
         return True
 
+    def reauthorize(self, request: AccessRequest) -> None:
+        pass
+
     def track(self, request: AccessRequest) -> Callable[[], None]:
         return lambda: None
 

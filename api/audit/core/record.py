@@ -7,6 +7,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final
 
+from api.access.credentials import hide_tokens
 from api.access.operation import Reach
 from api.access.ownership import choose_owner
 from api.access.principal import Principal, PrincipalKind
@@ -116,6 +117,7 @@ def _bound_detail(value: Detail) -> Detail:
 
 
 def _bound(text: str, max_length: int = MAX_NAME_LENGTH) -> str:
-    """Shorten a text, and replace the surrogates that JSON cannot hold."""
+    """Shorten a text, hide its tokens, and replace the surrogates that JSON cannot hold."""
+    text = hide_tokens(text)
     bounded = text if len(text) <= max_length else text[:max_length] + _ELLIPSIS
     return bounded if bounded.isascii() else bounded.encode(errors="replace").decode()

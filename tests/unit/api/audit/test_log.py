@@ -385,3 +385,9 @@ async def test_records_wait_for_the_disk_and_then_only_root_may_write(
         ("", "AuditRecordsLost"),
     ]
     assert await server.list_warnings() == []
+
+
+async def test_token_in_place_of_a_name_is_hidden(server: Server) -> None:
+    await server.promote("skep_once_" + "a" * 64)
+
+    assert server.pick("Object") == [("skep_once_hidden",)]

@@ -122,6 +122,21 @@ async def test_filtered_stream_ends_when_its_scope_loses_a_stack():
     assert stream.cancelling()
 
 
+async def test_slow_write_is_refused_only_if_its_rights_or_the_scopes_have_changed():
+    policy = build_policy("ann deployer shop")
+    process = Process(policy)
+    request = await process.request(process.source.log_in("ann"), "/containers/create", "POST")
+
+    process.apply(build_policy("ann deployer shop", "bob viewer blog"))
+    process.enforcer.reauthorize(request)
+
+    scopes = [replace(scope, Networks=["public"]) for scope in policy.Scopes]
+    for changed in (build_policy("ann viewer shop"), replace(policy, Scopes=scopes)):
+        process.apply(changed)
+        with pytest.raises(PermissionDenied, match="rights changed"):
+            process.enforcer.reauthorize(request)
+
+
 async def test_first_policy_ends_the_streams_of_everybody_but_administrators():
     process = Process()
     streams = [await process.open_stream(p, "/events") for p in (ACCOUNT, CERTIFIED, ROOT)]
