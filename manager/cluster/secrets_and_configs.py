@@ -40,6 +40,7 @@ from manager.gateway.core.certificate_admission import (
 from manager.secrets.core.history import T, list_older_versions
 from manager.secrets.core.names import VERSION_OF_LABEL
 from manager.secrets.core.references import secret_and_config_ids
+from manager.secrets.core.takeover import check_older_versions
 from manager.secrets.core.versions import create_first_version, remove_version
 from manager.secrets.source_specs import complete_spec
 from manager.stacks.core.history import list_referring_revisions
@@ -74,9 +75,13 @@ async def create_object(
         spec = await complete_spec(env, spec, None)
     kind.check(spec)
     created = kind.factory(new_object_id(), spec)
-    await env.store.update(
-        lambda tx: check_gateway_tls_use(tx, create_first_version(tx, kind.table, created, author))
-    )
+
+    def change(tx: Transaction) -> None:
+        if env.rights is None:
+            check_older_versions(tx, spec)
+        check_gateway_tls_use(tx, create_first_version(tx, kind.table, created, author))
+
+    await env.store.update(change)
     return IDResponse(created.id)
 
 

@@ -26,7 +26,7 @@ def specs_in_use(view: View | Transaction, service: Service) -> list[ServiceSpec
     rollout = active_rollout(view, service.id)
     if rollout is not None:
         return [service.spec, stable_service(view, service, rollout).spec]
-    if service.previous_spec is not None and _may_roll_back(view, service):
+    if service.previous_spec is not None and may_roll_back(view, service):
         return [service.spec, service.previous_spec]
     return [service.spec]
 
@@ -49,7 +49,8 @@ def _older_tasks(view: View | Transaction, service: Service) -> list[Task]:
     return [task for version, task in by_version.items() if version != service.spec_version]
 
 
-def _may_roll_back(view: View | Transaction, service: Service) -> bool:
+def may_roll_back(view: View | Transaction, service: Service) -> bool:
+    """Return whether a failure of the update in progress would restore the previous spec."""
     config, status = service.spec.UpdateConfig, service.update_status
     if config is None or config.FailureAction != FailureAction.ROLLBACK:
         return False

@@ -19,6 +19,7 @@ from manager.core.objects.secret import Secret
 from manager.core.store.transaction import Transaction
 from manager.core.validate.secrets import check_changed_labels
 from manager.secrets.core.names import ROTATE_LABEL, VERSION_OF_LABEL, is_older_version
+from manager.secrets.core.takeover import check_relabelling
 from manager.secrets.core.versions import make_current
 from manager.secrets.rotate import distribute_version, rotate_secret_or_config
 from manager.secrets.source_specs import complete_spec, keeps_value
@@ -42,6 +43,8 @@ async def update_secret_or_config(
         # The client sends only the name and the labels.
         spec = replace(spec, Driver=stored.spec.Driver, Templating=stored.spec.Templating)
     check_changed_labels(spec, stored.spec.Labels)
+    if env.rights is None:
+        check_relabelling(view, stored, spec)
     if isinstance(spec, SecretSpec) and (spec.Driver or stored.spec.Driver):
         await _update_with_driver(env, stored, version, spec, principal.author)
     elif spec.Data and spec.Labels.get(ROTATE_LABEL) == "auto":

@@ -28,6 +28,7 @@ from manager.core.validate.secrets import check_changed_labels
 from manager.secrets.core.history import get_current_since_ns, list_older_versions
 from manager.secrets.core.names import ROTATE_LABEL, get_original_name
 from manager.secrets.core.references import find_newest_versions
+from manager.secrets.core.takeover import check_older_versions
 from manager.secrets.core.versions import make_current
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.source_specs import keeps_value
@@ -61,6 +62,7 @@ def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec)
         raise Conflict("it exists outside the stack with other content: mark it as external")
     if current is not None and not is_same and spec.Labels.get(ROTATE_LABEL, "auto") != "auto":
         raise Conflict(f"its content has changed, but its label {ROTATE_LABEL} forbids that")
+    check_older_versions(changeset.tx, spec)
     older = list_older_versions(rows, spec.Name)
     reusable = current if is_same else next((v for v in older if _has_same_content(v, spec)), None)
     version = reusable or kind.factory(new_object_id(), spec)

@@ -10,6 +10,8 @@ from msgspec.structs import replace
 from api.types.services import ServiceSpec
 from api.types.stacks import StackDeployRequest
 from manager.cluster.env import ClusterEnv
+from manager.core.image_registry import get_registry
+from manager.core.objects.owners import get_owner
 from manager.core.objects.stack import SavedService, StackSnapshot
 from manager.core.store.transaction import Transaction
 from manager.stacks.changeset import Changeset
@@ -40,9 +42,10 @@ class StackImages(Struct, frozen=True):
     def record(self, changeset: Changeset) -> None:
         """Add the faults and warnings, and store the results with the written services."""
         for name, admission in self.admissions.items():
+            service = changeset.tx.services.find(name=name)
             if admission.is_refused:
                 changeset.faults.append(f"service {name}: {admission.violation}")
-            elif service := changeset.tx.services.find(name=name):
+            elif service is not None and changeset.owns(service.spec.Labels):
                 changeset.warn("service", name, admission.record(changeset.tx, service.id))
 
     def _pin(self, spec: ServiceSpec) -> ServiceSpec:
@@ -72,7 +75,13 @@ async def check_snapshot_images(env: ClusterEnv, snapshot: StackSnapshot) -> Sta
 
 def _to_change(env: ClusterEnv, saved: SavedService) -> ImageChange:
     service = env.store.view().services.find(name=saved.spec.Name)
-    stored_auth = "" if service is None else service.registry_auth
+    # Admission does not see a service that has a fault, but its image is verified all the same.
+    if service is None or (
+        env.rights and not env.rights.allows("update", "service", get_owner(service))
+    ):
+        return ImageChange(saved.spec, saved.registry_auth)
+    is_moved = get_registry(saved.spec.TaskTemplate) != get_registry(service.spec.TaskTemplate)
+    stored_auth = "" if is_moved and env.rights else service.registry_auth
     return ImageChange(saved.spec, saved.registry_auth or stored_auth, service)
 
 

@@ -48,7 +48,10 @@ def check_reference(
 
 def check_unlisted(scopes: ScopeIndex, kind: ListedKind, name: str) -> None:
     """Refuse a new object with a name that a scope lists. Errors: PermissionDenied."""
-    if any(name in get_listed_names(scope, kind) for scope in scopes.by_name.values()):
+    names = (
+        listed for scope in scopes.by_name.values() for listed in get_listed_names(scope, kind)
+    )
+    if name.lower() in map(str.lower, names):  # managers ignore the case of names
         raise PermissionDenied(
             f"a scope lists {name} in {_get_key(kind)}, so only an administrator may create it"
         )

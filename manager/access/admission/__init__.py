@@ -1,18 +1,21 @@
 """Admission: judge each write of a restricted user, on the final objects, inside its transaction.
 
-    changes.py          the entry point: give each changed object to the rule of its kind
-    trials.py           judge a request before it reaches Vault or a registry
-    core/review.py      the transaction under review, and the user's rights
-    core/owners.py      choose, keep and store owners; the names of new objects
-    core/services.py    the rule for services
-    core/fields.py      ... the entitlements of their fields
-    core/labels.py      ... and of Skep's labels
-    core/references.py  ... their secrets, configs, networks, volumes and other services
-    core/contents.py    the rule for secrets and configs
-    core/networks.py    the rule for networks
-    core/limits.py      a scope's host names, ports and Vault paths
-    core/quota.py       a scope's use of its quota
-    core/violations.py  the services that a policy leaves outside their scope's limits
+    changes.py             the entry point: give each changed object to the rule of its kind
+    trials.py              judge a request before it reaches Vault or a registry, or is validated
+    core/review.py         the transaction under review, and the user's rights
+    core/owners.py         choose, keep and store owners; the names of new objects
+    core/services.py       the rule for services
+    core/fields.py         ... the entitlements of their fields
+    core/labels.py         ... and of Skep's labels
+    core/references.py     ... their secrets, configs, networks, volumes and other services
+    core/placeholders.py   ... the values that a template can yield
+    core/registry_auth.py  ... their stored credentials
+    core/hidden_values.py  ... the values that an operator sends back as `(hidden)`
+    core/contents.py       the rule for secrets and configs
+    core/networks.py       the rule for networks
+    core/limits.py         a scope's host names, ports and Vault paths
+    core/quota.py          a scope's use of its quota
+    core/violations.py     the services that a policy leaves outside their scope's limits
 
 Invariants:
 - A change to a kind of object, a field or a label of Skep without a rule is refused.

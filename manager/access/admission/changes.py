@@ -62,8 +62,12 @@ def _admit(review: Review) -> None:
 def _admit_claim(review: Review, old: Claim | None, new: Claim | None) -> None:
     if old is None:
         raise AdminRequired(review.rights.user, "a new claim")
-    review.rights.require("delete" if new is None else "update", "claim", get_owner(old), old.name)
-    review.service_ids.update(s.id for s in review.tx.services.by(name=old.service_name))
+    services = review.tx.services.by(name=old.service_name)
+    for owned in (old, *services):  # an administrator's service may have taken the name
+        review.rights.require(
+            "delete" if new is None else "update", "claim", get_owner(owned), old.name
+        )
+    review.service_ids.update(service.id for service in services)
 
 
 def _admit_stack_revision(

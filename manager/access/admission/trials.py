@@ -1,4 +1,4 @@
-"""Judge a request on a draft, before the manager asks Vault or a registry on its behalf.
+"""Judge a request early: before it reaches Vault or a registry, or an error quotes a hidden value.
 
 The store of a restricted user passes each draft to `admit_changes`. The request's own transaction
 is judged again, so a trial only keeps a refused request from having effects.
@@ -8,15 +8,22 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from api.access.redaction import hide_values
+from api.access.rights import Rights
 from api.ids import new_object_id
 from api.types.contents import Cause
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
+from manager.access.admission.core.hidden_values import restore_values
+from manager.access.admission.core.services import only_scales_or_restarts
 from manager.autoscale.core.count import keep_count
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import resolve_networks
+from manager.core.objects.owners import get_owner
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
+from manager.core.service_spec import normalize_spec
+from manager.core.store.query import View
 from manager.core.store.tables import SECRETS
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.versions import make_current
@@ -39,6 +46,21 @@ async def try_service(
             tx.services.update(replace(service, spec=resolved, registry_auth=auth))
 
     await env.store.dry_run(change)
+
+
+def try_hidden_update(
+    view: View, rights: Rights, sent: ServiceSpec, stored: Service
+) -> ServiceSpec:
+    """Return the spec of a user without the right `reveal`, with the values that were hidden.
+
+    A value in the clear counts as a change even if it is the stored one: it could be a guess.
+    Errors:  PermissionDenied, InvalidArgument, and those of a missing network.
+    """
+    restored = restore_values(sent, stored.spec)
+    resolved = resolve_networks(view, normalize_spec(restored))
+    if hide_values(sent) != sent or not only_scales_or_restarts(stored.spec, resolved):
+        rights.require("update", "service", get_owner(stored), stored.spec.Name)
+    return restored
 
 
 async def try_secret(env: ClusterEnv, spec: SecretSpec) -> None:

@@ -28,7 +28,7 @@ class _IndexCache:
     last: ClassVar[tuple[AccessPolicy, ScopeIndex] | None] = None
 
 
-def find_scope(state: View | Transaction, owned: Service | Network | None) -> AccessScope | None:
+def find_scope(state: View | Transaction, owned: object) -> AccessScope | None:
     """Return the scope of an object's owner; None if it has none, or access control is off."""
     policy = get_access_policy(state)
     if policy is None or owned is None:

@@ -1,24 +1,11 @@
-"""Hide other scopes' services in messages, and restore hidden values in updates."""
+"""Hide other scopes' services in messages."""
 
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
-from msgspec import Struct
-from msgspec.structs import replace
-
-from api.access.redaction import (
-    HIDDEN,
-    MAPS_WITH_CREDENTIALS,
-    hide_variables,
-)
 from api.access.rights import Rights
-from api.errors import InvalidArgument
-from api.types.container_spec import ContainerSpec
-from api.types.services import ServiceSpec
 from manager.core.objects.owners import get_owner
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
@@ -35,62 +22,3 @@ def hide_service_names(message: str, state: View | Transaction, rights: Rights) 
         return match[0] if is_visible else "a service of another scope"
 
     return _NAMED_SERVICE.sub(hide, message)
-
-
-def restore_values(sent: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
-    """Return a spec that a client has inspected and sent back, with the values that were hidden.
-
-    Errors:  InvalidArgument for a hidden value that the stored spec lacks.
-    """
-    restored: ServiceSpec = _restore(sent, stored)
-    return restored
-
-
-def _restore(sent: Any, stored: Any) -> Any:
-    if isinstance(sent, list):  # clients sort mounts
-        by_target = {getattr(item, "Target", None): item for item in stored or ()}
-        return [_restore(item, by_target.get(getattr(item, "Target", None))) for item in sent]
-    if not isinstance(sent, Struct):
-        return sent
-    fields: dict[str, object] = {}
-    for name in sent.__struct_fields__:
-        value, original = getattr(sent, name), getattr(stored, name, None)
-        if name == "Env" and isinstance(sent, ContainerSpec):
-            fields[name] = _restore_variables(value, original or [])
-        elif name in MAPS_WITH_CREDENTIALS and isinstance(value, dict):
-            fields[name] = _restore_credentials(value, original or {})
-        else:
-            fields[name] = _restore(value, original)
-    return replace(sent, **fields)
-
-
-def _restore_variables(sent: list[str], stored: list[str]) -> list[str]:
-    originals = defaultdict(list)  # a name may occur several times
-    for hidden, original in zip(hide_variables(stored), stored, strict=True):
-        originals[hidden].append(original)
-
-    def restore(entry: str) -> str:
-        name, _, value = entry.partition("=")
-        if value != HIDDEN:
-            return entry
-        if not originals[entry]:
-            raise UnknownHiddenValue(name)
-        return originals[entry].pop(0)
-
-    return [restore(entry) for entry in sent]
-
-
-def _restore_credentials(sent: Mapping[str, str], stored: Mapping[str, str]) -> dict[str, str]:
-    if unknown := [key for key, value in sent.items() if value == HIDDEN and key not in stored]:
-        raise UnknownHiddenValue(unknown[0])
-    return {key: stored[key] if value == HIDDEN else value for key, value in sent.items()}
-
-
-class UnknownHiddenValue(InvalidArgument):
-    """An update asks to keep a value that the service does not have."""
-
-    def __init__(self, name: str) -> None:
-        super().__init__(
-            f"the value of {name[:64]!r} is {HIDDEN}, but the service has no such value to keep: "
-            "inspect the service again, or set the value"
-        )

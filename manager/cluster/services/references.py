@@ -21,6 +21,7 @@ from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.secret_labels import check_named_secrets
 from manager.core.specs_in_use import specs_in_use
+from manager.core.store.query import View
 from manager.core.store.tables import NETWORKS
 from manager.core.store.transaction import Transaction
 from manager.core.validate.networks import NODE_LOCAL_DRIVERS
@@ -43,7 +44,7 @@ class LocalNetwork(Forbidden):
         )
 
 
-def resolve_networks(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
+def resolve_networks(tx: View | Transaction, spec: ServiceSpec) -> ServiceSpec:
     """Return the spec with network ids instead of names.
 
     Errors:  NoSuchNetwork, AmbiguousRef, LocalNetwork, IngressAttachment.
@@ -151,7 +152,7 @@ def _is_host_mode(port: PortConfig) -> bool:
 
 
 def _resolve_attachments(
-    tx: Transaction, attachments: list[NetworkAttachmentConfig]
+    tx: View | Transaction, attachments: list[NetworkAttachmentConfig]
 ) -> list[NetworkAttachmentConfig]:
     return [
         replace(
@@ -163,7 +164,7 @@ def _resolve_attachments(
     ]
 
 
-def _resolve_network_id(tx: Transaction, ref: str) -> str:
+def _resolve_network_id(tx: View | Transaction, ref: str) -> str:
     network = resolve(NETWORKS, tx.networks, ref)
     if network.spec.Ingress:
         raise IngressAttachment(network.spec.Name)

@@ -78,7 +78,7 @@ async def update_service(
              OldNetworksChange; ReferencesMissing, PublishedPortTaken, NoSuchNetwork;
              UntrustedImage.
     """
-    sent = _restore_hidden_values(env, ref, spec)
+    sent = _restore_hidden_values(env, ref, version, spec)
     spec = normalize_spec(sent)
     warnings = check_service_spec(spec, _list_stored_specs(env, ref))
     current = await find_current_service(env, ref)
@@ -109,15 +109,20 @@ async def update_service(
     return ServiceUpdateResponse(Warnings=warnings or None)
 
 
-def _restore_hidden_values(env: ClusterEnv, ref: str, spec: ServiceSpec) -> ServiceSpec:
+def _restore_hidden_values(
+    env: ClusterEnv, ref: str, version: int, spec: ServiceSpec
+) -> ServiceSpec:
     """Undo the redaction of an inspected spec, which `docker service scale` sends back."""
     if env.rights is None:
         return spec
-    from manager.access.core.redaction import restore_values  # noqa: PLC0415 - off in most clusters
+    from manager.access.admission.trials import try_hidden_update  # noqa: PLC0415 - mostly off
 
     service = resolve_service(env.store.view().services, ref)
-    is_revealed = env.rights.allows("reveal", "service", get_owner(service))
-    return spec if is_revealed else restore_values(spec, service.spec)
+    if env.rights.allows("reveal", "service", get_owner(service)):
+        return spec
+    if _effective_version(env, service, version) != service.meta.version_index:
+        raise StaleVersion
+    return try_hidden_update(env.store.view(), env.rights, spec, service)
 
 
 def store_update(

@@ -19,6 +19,7 @@ from api.types.cluster_networks import ClusterNetwork, PortConfig
 from api.types.tasks import TaskSpec, TaskState
 from api.wire_version import VERSION
 from manager.core.cluster_network import find_network, network_to_api
+from manager.core.image_registry import get_registry
 from manager.core.objects.owners import get_owner
 from manager.core.objects.task import Task, TaskNetwork
 from manager.core.rollout.changes import active_rollout, stable_service
@@ -218,8 +219,11 @@ def _get_registry_auth(task: Task, view: View) -> str:
         stable = None if rollout is None else stable_service(view, service, rollout)
         if stable is not None and task.spec_version == stable.spec_version:
             return stable.registry_auth
-    is_previous = task.spec_version == service.previous_spec_version != service.spec_version
-    return service.previous_registry_auth if is_previous else service.registry_auth
+        if task.spec_version == service.previous_spec_version:
+            return service.previous_registry_auth
+        if get_registry(task.spec) != get_registry(service.spec.TaskTemplate):
+            return ""
+    return service.registry_auth
 
 
 def _to_assigned_task(task: Task, view: View) -> AssignedTask:

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from api.access.operation import Resource
 from api.access.rights import AdminRequired, MissingRight, Requirement
-from api.label_values import unquote
 from api.labels import LabelScope
 from api.types.access import Entitlement
 from api.types.objects import Driver
@@ -29,7 +28,7 @@ from manager.core.objects.config import Config
 from manager.core.objects.owners import get_owner
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
-from manager.core.secret_labels import SECRET_LABELS
+from manager.core.secret_labels import SECRET_LABELS, parse_secret_names
 from manager.core.specs_in_use import task_specs_in_use
 from manager.core.store.tables import CONFIGS, SECRETS, SERVICES, Table
 from manager.gateway.core.ca_labels import get_swarm_labels
@@ -99,7 +98,9 @@ def _admit_spec(
     rights, name = review.rights, get_original_name(new)
     labels = {key: value for key, value in new.spec.Labels.items() if key != VERSION_OF_LABEL}
     swarm_labels = get_swarm_labels(review.tx)
-    swarm_names = {unquote(swarm_labels.get(label, "")).lower() for label in _SWARM_LABELS}
+    swarm_names = {
+        name.lower() for label in _SWARM_LABELS for name in parse_secret_names(swarm_labels, label)
+    }
     requirements = [
         *require_if(name.lower() in swarm_names, "the swarm's use", None),
         *list_label_requirements(labels, LabelScope.SECRET),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
@@ -22,6 +22,8 @@ from manager.core.store.tables import Table
 Owned = Service | Network | Secret | Config
 T = TypeVar("T", bound=Owned)
 
+_SHORT_ID_LENGTH: Final = 12
+
 
 def choose_new_owner(review: Review, kind: Resource, new: Owned) -> str:
     """Return the owner of a new object, if the user may give it its name. Errors: Forbidden."""
@@ -29,6 +31,23 @@ def choose_new_owner(review: Review, kind: Resource, new: Owned) -> str:
     stack = choose_owner(rights, kind, name, new.spec.Labels.get(NAMESPACE_LABEL, ""))
     if kind in ("network", "secret", "config"):
         check_unlisted(rights.scopes, kind, name)
+    _check_not_id(review, kind, name)
+    _check_prefix_unused(review, kind, name)
+    return stack
+
+
+def _check_not_id(review: Review, kind: Resource, name: str) -> None:
+    """Refuse a name that would hide an id, or block `NAME.ID`, which a rotation needs."""
+    suffix = name.rpartition(".")[2].lower()
+    tables = (review.tx.tasks, *(rows for _, rows in review.list_owned_rows()))
+    if len(suffix) >= _SHORT_ID_LENGTH and any(rows.find_by_prefix(suffix) for rows in tables):
+        raise PermissionDenied(
+            f"{suffix} is the id of another object: give the {kind} another name"
+        )
+
+
+def _check_prefix_unused(review: Review, kind: Resource, name: str) -> None:
+    rights = review.rights
     # A label such as `skep.http.certificate=tls` finds STACK_tls first, also in a stack that is in
     # no scope, and therefore reserves no names.
     reserved_length = len(rights.scopes.find_reserving_stack(name))
@@ -39,7 +58,6 @@ def choose_new_owner(review: Review, kind: Resource, new: Owned) -> str:
             raise PermissionDenied(
                 f"the {kind} name {name} is reserved for the stack {other}, which is in no scope"
             )
-    return stack
 
 
 def check_owner_kept(kind: Resource, old: Owned, new: Owned) -> None:

@@ -28,6 +28,7 @@ from manager.autoscale.core.policy import get_policy
 from manager.core.objects.owners import get_owner
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
+from manager.core.objects.task import Task
 from manager.core.orchestrator.global_ import meets_constraints
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.slots import is_global
@@ -145,9 +146,7 @@ def _measure(
             if service.previous_spec or service.update_status
             else ()
         )
-        if task.desired_state <= TaskState.COMPLETE
-        and task.status.State <= TaskState.RUNNING
-        and task.spec.Resources != resources
+        if _is_live(task) and task.spec.Resources != resources
     ]
     # The second spec is the one to which a failed update would return.
     specs = specs_in_use(state, service)
@@ -183,9 +182,15 @@ def _count_tasks(state: View | Transaction, scope: AccessScope, service: Service
         nodes = state.nodes.scan()
         return max(sum(may_run_on(scope, n) and meets_constraints(service, n) for n in nodes), 1)
     if (job := service.spec.Mode.ReplicatedJob) is not None:
-        return min(job.MaxConcurrent or 0, job.TotalCompletions or 0)
+        # A cron job's run keeps its tasks when the job shrinks.
+        live_count = sum(map(_is_live, state.tasks.by(service=service.id)))
+        return max(min(job.MaxConcurrent or 0, job.TotalCompletions or 0), live_count)
     policy = get_policy(service.spec)
     return max(get_replicas(service.spec), 0 if policy is None else policy.max_replicas)
+
+
+def _is_live(task: Task) -> bool:
+    return task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
 
 
 def _measure_task(spec: TaskSpec) -> Usage:

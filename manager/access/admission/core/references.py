@@ -44,7 +44,10 @@ def check_references(
     Unchanged references count too: whoever changes a service's command can read its secrets.
     """
     for content in iter_contents(tx, spec):
-        _check_content(rights, stack, content)
+        _check_content(tx, rights, stack, content)
+    if label := spec.Labels.get(NAMESPACE_LABEL):
+        for name in _list_label_secret_names(spec.Labels):  # STACK_NAME wins once it exists
+            check_name(rights, "secret", f"{label}_{name}", stack)
     _check_networks(tx, rights, stack, spec, old)
     for mount in _get_container(spec).Mounts:
         if mount.Type == "volume" and mount.Source:
@@ -89,10 +92,14 @@ def iter_contents(state: View | Transaction, spec: ServiceSpec) -> Iterator[Secr
 
 def iter_label_secrets(state: View | Transaction, labels: Mapping[str, str]) -> Iterator[Secret]:
     """Yield the stored secrets that a service's labels name."""
+    names = _list_label_secret_names(labels)
+    return filter(None, (find_secret(state, labels, name) for name in names))
+
+
+def _list_label_secret_names(labels: Mapping[str, str]) -> list[str]:
     certificate = get_certificate_settings(labels)
     names = [name for label in SECRET_LABELS for name in parse_secret_names(labels, label)]
-    names += () if certificate is None else certificate.secrets
-    return filter(None, (find_secret(state, labels, name) for name in names))
+    return names if certificate is None else [*names, *certificate.secrets]
 
 
 def _get_container(spec: ServiceSpec) -> ContainerSpec:
@@ -103,8 +110,12 @@ def _get_kind(content: Secret | Config) -> ListedKind:
     return "secret" if isinstance(content, Secret) else "config"
 
 
-def _check_content(rights: Rights, stack: str, content: Secret | Config) -> None:
-    _check_use(rights, stack, _get_kind(content), get_original_name(content), get_owner(content))
+def _check_content(tx: Transaction, rights: Rights, stack: str, content: Secret | Config) -> None:
+    """Check a version, and the current one: a rotation gives its successor to the service."""
+    kind, name = _get_kind(content), get_original_name(content)
+    current = (tx.secrets if kind == "secret" else tx.configs).find(name=name)
+    for version in (content, current or content):
+        _check_use(rights, stack, kind, name, get_owner(version))
 
 
 def _check_use(rights: Rights, stack: str, kind: ListedKind, name: str, owner: str) -> None:

@@ -6,9 +6,8 @@ from msgspec.structs import replace
 
 from api import identity_labels
 from api.access.rights import AdminRequired
-from api.errors import PermissionDenied
 from api.label_values import unquote
-from api.types.services import ServiceMode, ServiceSpec
+from api.types.services import ServiceSpec
 from manager.access.admission.core.fields import list_service_requirements
 from manager.access.admission.core.limits import check_hosts, list_new_port_requirements
 from manager.access.admission.core.owners import (
@@ -17,14 +16,14 @@ from manager.access.admission.core.owners import (
     store_owner,
 )
 from manager.access.admission.core.references import check_references
+from manager.access.admission.core.registry_auth import check_registry_auth
 from manager.access.admission.core.review import Review
 from manager.core.objects.owners import get_owner
 from manager.core.objects.rollout import RolloutState
 from manager.core.objects.service import Service
 from manager.core.rollout.changes import stable_service
+from manager.core.specs_in_use import may_roll_back
 from manager.core.store.tables import ROLLOUTS, SERVICES
-from manager.trust.core.checks import parse_image
-from registry.core.auth import MalformedAuth, auth_from_header
 
 
 def admit_service(review: Review, old: Service | None, new: Service | None) -> None:
@@ -52,11 +51,17 @@ def admit_service(review: Review, old: Service | None, new: Service | None) -> N
 
 
 def require_held_entitlements(review: Review, service: Service) -> None:
-    """Check the entitlements that a service held before the change. Errors: PermissionDenied."""
-    stack = get_owner(service)
-    stable = _find_stable_side(review, service)
-    for side in (service,) if stable is None else (service, stable):
-        _require_entitlements(review, stack, side.spec)
+    """Check the entitlements of a service before the change, and of the spec that it may return to.
+
+    Errors:  PermissionDenied.
+    """
+    specs = [service.spec]
+    if (stable := _find_stable_side(review, service)) is not None:
+        specs.append(stable.spec)
+    elif service.previous_spec is not None and may_roll_back(review.tx, service):
+        specs.append(service.previous_spec)
+    for spec in specs:
+        _require_entitlements(review, get_owner(service), spec)
 
 
 def _find_stable_side(review: Review, old: Service) -> Service | None:
@@ -77,14 +82,13 @@ def _is_abort(review: Review, old: Service, new: Service) -> bool:
 
 
 def _is_control(old: Service, new: Service) -> bool:
-    """Return whether a change at most scales or restarts a service."""
+    return only_scales_or_restarts(old.spec, new.spec) and old.registry_auth == new.registry_auth
 
-    def without_controls(spec: ServiceSpec) -> ServiceSpec:
-        template = replace(spec.TaskTemplate, ForceUpdate=0)
-        return replace(spec, Mode=ServiceMode(), TaskTemplate=template)
 
-    is_same_spec = without_controls(old.spec) == without_controls(new.spec)
-    return is_same_spec and old.registry_auth == new.registry_auth
+def only_scales_or_restarts(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Return whether two specs differ at most in their counts and their forced updates."""
+    template = replace(new.TaskTemplate, ForceUpdate=old.TaskTemplate.ForceUpdate)
+    return replace(new, Mode=old.Mode, TaskTemplate=template) == old
 
 
 def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -> None:
@@ -92,7 +96,7 @@ def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -
     _require_entitlements(review, stack, new.spec)
     if old is not None:
         require_held_entitlements(review, old)
-        _check_registry_auth(old, new)
+        check_registry_auth(old, new)
     check_references(review.tx, review.rights, stack, new.spec, old_spec)
     _check_audience(review, stack, new)
     if not review.is_undo:
@@ -125,33 +129,3 @@ def _check_audience(review: Review, stack: str, service: Service) -> None:
             f"the audience {audience} of service {service.spec.Name} (its tasks could read any "
             "path, and the scope's VaultPaths do not include *)",
         )
-
-
-def _check_registry_auth(old: Service, new: Service) -> None:
-    """Refuse to send stored credentials to another registry than the one that they came with."""
-    stored = ((old.registry_auth, old.spec), (old.previous_registry_auth, old.previous_spec))
-    registries = {
-        _get_registry(spec) for auth, spec in stored if spec and auth == new.registry_auth
-    }
-    registry = _get_registry(new.spec)
-    if not registries or registry in registries:
-        return
-    if _has_credentials(new.registry_auth):
-        raise PermissionDenied(
-            f"the stored credentials of service {new.spec.Name} are not for the registry "
-            f"{registry}: replace them with `docker service update --with-registry-auth`"
-        )
-
-
-def _has_credentials(header: str) -> bool:
-    """Return whether a header has a secret. Docker's client sends one also without a login."""
-    try:
-        auth = auth_from_header(header)
-    except MalformedAuth:
-        return False
-    return bool(auth and (auth.password or auth.auth or auth.identitytoken or auth.registrytoken))
-
-
-def _get_registry(spec: ServiceSpec) -> str:
-    image = parse_image(spec)
-    return "" if image is None else image.domain

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from typing import Any
 
 import msgspec
@@ -62,6 +63,7 @@ GRANTS = [
     Grant(User="carol", Role="deployer", Scope="*"),
 ]
 IN_SHOP: Json = {"Labels": {NAMESPACE_LABEL: "shop"}}
+LOGIN = base64.b64encode(b'{"username": "ci", "password": "hunter2"}').decode()
 CANARY = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "50:pause,100"}
 
 

@@ -3,10 +3,20 @@
 import pytest
 
 from api.access.principal import SYSTEM
+from api.types.stacks import NAMESPACE_LABEL
 from manager.cluster.services.revisions import roll_back_to_revision
+from manager.stacks.deploy import StackRefused
 from manager.trust.policy import apply_policy, explain_verdict
 from tests.trust_policies import policy
-from tests.unit.manager.access.admission.harness import container, mount, refused, vault
+from tests.unit.manager.access.admission.harness import (
+    LOGIN,
+    container,
+    labels,
+    mount,
+    network,
+    refused,
+    vault,
+)
 
 BIND = mount("bind", "/etc")
 V1, V2 = container(Image="reg.test/web:1"), container(Image="reg.test/web:2")
@@ -56,3 +66,18 @@ def test_refused_deploy_does_not_read_vault(teams):
     assert teams.leader.vault.reads == []
     teams.start_as("alice", teams.build("shop_web"), Secrets=[own])
     assert teams.view.secrets.find(name="shop").spec.Data == b'{"password":"x"}'
+
+
+@pytest.mark.parametrize(
+    ("name", "registry_name"), [("blog_web", "reg.test"), ("shop_web", "x.test")]
+)
+def test_faulty_deploy_does_not_send_stored_credentials(teams, registry, name, registry_name):
+    teams.call(apply_policy(teams.env, policy({"*": "warn release"})))
+    teams.apply(Images=["reg.test/*", "x.test/*"])
+    teams.create("root", name, V1, labels({NAMESPACE_LABEL: name[:4]}), auth=LOGIN)
+    image = container(Image=f"{registry_name}/web:2")
+
+    with pytest.raises(StackRefused):
+        teams.start_as("alice", teams.build(name, image, network("missing")))
+
+    assert registry.requests[1:] == [(f"{registry_name}/web:2", "")]

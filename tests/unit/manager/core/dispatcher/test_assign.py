@@ -127,6 +127,21 @@ def test_image_is_pulled_with_the_credentials_of_the_tasks_own_spec() -> None:
     assert ("new", "old") == (assigned["t1"].RegistryAuth, assigned["t2"].RegistryAuth)
 
 
+def test_older_task_gets_no_credentials_of_another_registry() -> None:
+    own, other = (TaskSpec(ContainerSpec=ContainerSpec(Image=f"{r}.test/web")) for r in "ab")
+    spec = ServiceSpec(Name="web", TaskTemplate=own)
+    service = Service(id="web", spec=spec, spec_version=7, registry_auth="login")
+    tasks = [
+        replace(task(number), service_id="web", spec_version=2, spec=template)
+        for number, template in ((1, own), (2, other))
+    ]
+
+    change = NodeAssignments("n1").compute_complete(view(service, *tasks))
+
+    assigned = {item.ID: item for item in change.items if isinstance(item, AssignedTask)}
+    assert (assigned["t1"].RegistryAuth, assigned["t2"].RegistryAuth) == ("login", "")
+
+
 def test_ended_task_stays_assigned_and_its_secrets_are_removed() -> None:
     assignments = NodeAssignments("n1")
     assignments.compute_complete(view(task(1, S.RUNNING)))

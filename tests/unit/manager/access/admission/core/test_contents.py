@@ -4,15 +4,19 @@ import pytest
 from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
-from api.errors import InvalidArgument
+from api.errors import Conflict, InvalidArgument
 from api.types.secrets import SecretSpec
-from api.types.stacks import NAMESPACE_LABEL
+from api.types.stacks import NAMESPACE_LABEL, StackSpec
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object, update_object
+from manager.cluster.services.create import create_service
+from manager.secrets.core.names import format_old_version_name
 from manager.secrets.plan import plan_rotation
 from manager.secrets.rollback import roll_back_secret_or_config
+from manager.secrets.update import update_secret_or_config
 from tests.fakes.web_certificates import make_certificate
 from tests.unit.manager.access.admission.harness import (
+    CANARY,
     IN_SHOP,
     labels,
     mount,
@@ -149,3 +153,50 @@ def test_vault_is_read_with_the_owners_identity_until_the_path_is_withdrawn(team
     with refused("VaultPaths"):
         teams.rotate("alice", "token", None)
     assert [read[1:] for read in teams.leader.vault.reads] == [("shop", "secret/data/shop/db")] * 2
+
+
+def test_name_of_a_future_older_version_is_refused(teams):
+    teams.add_secret("root", "shared")
+    name = format_old_version_name("shared", teams.view.secrets.find(name="shared").id)
+    with refused("is the id of another object"):
+        teams.add_secret("alice", name)
+
+
+def test_administrator_does_not_continue_the_versions_of_a_scope(teams):
+    teams.add_secret("alice", "infra_db")
+    teams.rotate("alice", "infra_db")
+    in_infra = teams.build_secret("infra_db", labels({NAMESPACE_LABEL: "infra"}))
+    version = teams.view.secrets.find(name="infra_db").meta.version_index
+    with pytest.raises(Conflict, match="belongs to the stack shop"):
+        teams.call(
+            update_secret_or_config(teams.env, SECRET, "infra_db", version, in_infra, SYSTEM)
+        )
+    teams.call(remove_object(teams.env_of("alice"), SECRET, "infra_db"))
+
+    with pytest.raises(Conflict, match="belongs to the stack shop"):
+        teams.add_secret("root", "infra_db")
+    stack = StackSpec(Name="infra", Services=[teams.build("infra_web")], Secrets=[in_infra])
+    assert "belongs to the stack shop" in teams.plan(stack).Errors[0]
+    teams.add_secret("alice", "infra_db")
+
+
+def test_older_version_does_not_lead_to_a_secret_that_has_moved(teams):
+    teams.add_secret("root", "db", IN_SHOP)
+    older_id = teams.view.secrets.find(name="db").id
+    teams.rotate("root", "db")
+    relabel(teams, "root", "db", {NAMESPACE_LABEL: "blog"})
+    spec = teams.build("shop_web", secret("db"))
+    references = spec.TaskTemplate.ContainerSpec.Secrets
+    references[0] = replace(references[0], SecretID=older_id)
+    with refused("'use secret' on db"):
+        teams.call(create_service(teams.env_of("alice"), spec))
+
+
+def test_label_cannot_come_to_mean_a_secret_of_another_scope(teams):
+    teams.add_secret("erin", "admin_token")
+    webhook = {
+        "skep.rollout.notify": "http://hook.test",
+        "skep.rollout.notify.secret": "admin_token",
+    }
+    with refused("shop_admin_token is reserved"):
+        teams.create("erin", "shop_web", IN_SHOP, labels({**CANARY, **webhook}))

@@ -27,6 +27,7 @@ def test_network_belongs_to_its_scope(teams):
         ("net", {"Labels": {"com.docker.swarm.owner": "blog"}}, "role admin"),
         ("host", {}, "role admin"),
         ("proxy", {}, "a scope lists proxy"),
+        ("Proxy", {}, "a scope lists Proxy"),
         ("blog_default", {}, "'create network' in the stack blog"),
     ],
 )

@@ -1,10 +1,13 @@
 """A change may raise a scope's use only up to its quota."""
 
 import pytest
+from msgspec.structs import replace
 
 from api.types.access import Quota
+from api.types.tasks import TaskState
 from manager.access.admission.core.quota import compute_scope_usage
 from manager.cluster.services.rollout import control_rollout
+from manager.core.objects.service import JobRun
 from manager.core.rollout.machine import RolloutCommand
 from tests.unit.manager.access.admission.harness import (
     CANARY,
@@ -108,3 +111,19 @@ def test_rollout_needs_room_for_both_sides_and_can_always_end(teams):
     teams.apply(Quota=Quota(Tasks=0))
     teams.call(control_rollout(teams.env_of("olga"), "shop_web", RolloutCommand.ABORT))
     assert get_usage(teams).tasks == 2
+
+
+def test_running_tasks_of_a_shrunken_cron_job_still_count(teams, monkeypatch):
+    monkeypatch.setattr("tests.stateful.agent._JOB_S", 60)
+    teams.apply(Quota=Quota(Tasks=3))
+    job = {"Mode": {"ReplicatedJob": {"MaxConcurrent": 3, "TotalCompletions": 3}}}
+    teams.create("alice", "shop_job", job, labels({"skep.schedule": "0 0 1 6 *"}))
+    service = teams.find("shop_job")
+    started = replace(service, job=JobRun(iteration=1, started_ns=teams.env.store.now_ns()))
+    teams.call(teams.env.store.update(lambda tx: tx.services.update(started)))
+    teams.wait(5)
+    teams.change("alice", "shop_job", {"Mode": {"ReplicatedJob": {"MaxConcurrent": 1}}})
+    teams.wait(5)
+    assert [task.status.State for task in teams.view.tasks] == [TaskState.RUNNING] * 3
+    with refused("would use 4 tasks"):
+        teams.create("alice", "shop_web")

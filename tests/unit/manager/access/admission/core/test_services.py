@@ -1,10 +1,9 @@
 """Owners of services, the rights for each kind of change, and stored registry credentials."""
 
-import base64
-
 import pytest
 
 from api.access.principal import SYSTEM
+from api.access.redaction import HIDDEN
 from api.types.stacks import NAMESPACE_LABEL
 from manager.claims.operations import release_claim
 from manager.cluster.services.remove import remove_service
@@ -14,17 +13,18 @@ from manager.core.rollout.machine import RolloutCommand
 from tests.unit.manager.access.admission.harness import (
     CANARY,
     IN_SHOP,
+    LOGIN,
     container,
     labels,
     mount,
     refused,
     replicas,
+    secret,
     task,
 )
 
 BIND = mount("bind", "/etc")
 V2 = container(Image="v2")
-LOGIN = base64.b64encode(b'{"username": "ci", "password": "hunter2"}').decode()
 
 
 @pytest.mark.parametrize(
@@ -140,3 +140,49 @@ def test_claims_stay_with_their_scope(teams):
         teams.call(release_claim(teams.env_of("alice"), "db.1"))
     teams.call(release_claim(teams.env_of("bob"), "db.1"))
     assert teams.create("alice", "db", *stateful).owner == "shop"
+
+
+def test_claim_does_not_reach_a_foreign_service_of_its_name(teams):
+    stateful = (labels({"skep.stateful": "true"}), mount("volume", "data"))
+    teams.create("bob", "db", *stateful)
+    teams.wait(5)
+    teams.call(remove_service(teams.env_of("bob"), "db"))
+    teams.wait(15)
+    teams.create("root", "db", *stateful, replicas(0))
+    with refused("bob lacks the right 'delete claim' on db.1"):
+        teams.call(release_claim(teams.env_of("bob"), "db.1"))
+
+
+def test_target_of_an_automatic_rollback_needs_its_entitlements(teams):
+    teams.add_secret("alice", "token")
+    teams.create("erin", "shop_web", BIND, secret("token"))
+    teams.wait(5)
+    rolls_back = {"UpdateConfig": {"FailureAction": "rollback"}}
+    teams.change("erin", "shop_web", secret("token"), rolls_back, is_whole=True)
+    with refused("host-paths"):
+        teams.rotate("alice", "token")
+    teams.wait(60)
+    teams.rotate("alice", "token")
+
+
+@pytest.mark.parametrize("value", ["right", "wrong"])
+def test_operator_cannot_test_a_guess(teams, value):
+    teams.create("alice", "shop_web", container(Env=["KEY=right"]))
+    with refused("'update service'"):
+        teams.change("olga", "shop_web", container(Env=[f"KEY={value}"]), is_whole=True)
+
+
+def test_no_validation_quotes_a_hidden_value_to_an_operator(teams):
+    teams.create("alice", "shop_web", labels({"db.password": "hunter2"}))
+    hidden = labels({"db.password": HIDDEN, "skep.stateful": "true"})
+    volume = mount("volume", '{{slice (index .Service.Labels "db.password") 99}}')
+    with refused("'update service'"):
+        teams.change("olga", "shop_web", hidden, volume, is_whole=True)
+
+
+def test_name_cannot_hide_an_id(teams):
+    service = teams.create("bob", "blog_web")
+    teams.wait(5)
+    for object_id in (service.id, teams.view.tasks.by(service=service.id)[0].id):
+        with refused("is the id of another object"):
+            teams.create("alice", object_id[:12])

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from api.access.redaction import HIDDEN, hide_values
 from api.types.services import ServiceSpec
-from manager.access.core.redaction import UnknownHiddenValue, restore_values
+from manager.access.admission.core.hidden_values import UnknownHiddenValue, restore_values
 
 MAPS = st.dictionaries(
     st.sampled_from(["a", "splunk-token"]), st.sampled_from(["1", "password=2", "tcp://u:p@host"])

@@ -1,0 +1,15 @@
+"""The registry of a task's image, to which its credentials belong."""
+
+from __future__ import annotations
+
+from api.references import InvalidReference, parse_normalized
+from api.types.tasks import TaskSpec
+
+
+def get_registry(template: TaskSpec) -> str:
+    """Return the host of an image's registry; "" if there is no valid image."""
+    container = template.ContainerSpec
+    try:
+        return "" if container is None else parse_normalized(container.Image).domain
+    except InvalidReference:
+        return ""
