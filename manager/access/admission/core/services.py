@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from operator import attrgetter
+
 from msgspec.structs import replace
 
 from api import identity_labels
 from api.access.rights import AdminRequired
 from api.label_values import unquote
-from api.types.services import ServiceSpec
+from api.types.container_spec import ContainerSpec
+from api.types.services import ServiceMode, ServiceSpec
 from manager.access.admission.core.fields import list_service_requirements
 from manager.access.admission.core.limits import check_hosts, list_new_port_requirements
 from manager.access.admission.core.owners import (
@@ -87,8 +90,18 @@ def _is_control(old: Service, new: Service) -> bool:
 
 def only_scales_or_restarts(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Return whether two specs differ at most in their counts and their forced updates."""
-    template = replace(new.TaskTemplate, ForceUpdate=old.TaskTemplate.ForceUpdate)
-    return replace(new, Mode=old.Mode, TaskTemplate=template) == old
+    return _without_controls(old) == _without_controls(new)
+
+
+def _without_controls(spec: ServiceSpec) -> ServiceSpec:
+    container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
+    container = replace(  # `docker service update` always sorts these
+        container,
+        Mounts=sorted(container.Mounts, key=attrgetter("Target")),
+        Ulimits=sorted(container.Ulimits, key=attrgetter("Name")),
+    )
+    template = replace(spec.TaskTemplate, ContainerSpec=container, ForceUpdate=0)
+    return replace(spec, Mode=ServiceMode(), TaskTemplate=template)
 
 
 def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -> None:

@@ -75,6 +75,14 @@ def test_operator_scales_and_restarts_an_entitled_service(teams):
     assert teams.find("shop_web").spec.Mode.Replicated.Replicas == 3
 
 
+def test_operator_restarts_a_service_although_the_client_sorts_mounts_and_ulimits(teams):
+    parts = [mount("volume", f"shop_{name}", f"/{name}") for name in "ab"]
+    parts += [container(Ulimits=[{"Name": name}]) for name in ("core", "nofile")]
+    teams.create("erin", "shop_web", *reversed(parts))
+    teams.change("olga", "shop_web", *parts, task(ForceUpdate=1), is_whole=True)
+    assert teams.find("shop_web").spec.TaskTemplate.ForceUpdate == 1
+
+
 def test_change_needs_the_entitlements_that_the_service_holds(teams):
     teams.create("erin", "shop_web", BIND)
     for is_whole in (False, True):
