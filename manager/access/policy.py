@@ -9,12 +9,13 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.access.grants import GrantIndex
+from api.access.grants import NO_POLICY, GrantIndex
 from api.access.identity import ANONYMOUS_USER, Identity
 from api.access.rights import Rights
 from api.errors import Conflict, NotFound
 from api.types.access import AccessPolicy, Grant
 from api.types.access_status import AccessChange, ScopeStatus
+from manager.access.admission.core.impact import list_impact
 from manager.access.admission.core.quota import compute_scope_usage
 from manager.access.admission.core.violations import list_violations
 from manager.access.core.changes import list_changes
@@ -100,8 +101,10 @@ async def remove_policy(env: ClusterEnv) -> AccessChange:
             replace(tx.access_settings.require(ACCESS_SETTINGS_ID), policy=None)
         )
 
+    warnings = await asyncio.to_thread(list_impact, await env.store.read_current(), NO_POLICY)
     await env.store.update(change)
-    return AccessChange(Changes=["- access control"], Warnings=await wait_for_nodes(env))
+    warnings = [*_shorten(warnings), *await wait_for_nodes(env)]
+    return AccessChange(Changes=["- access control"], Warnings=warnings)
 
 
 async def add_grant(env: ClusterEnv, grant: Grant, requester: Requester) -> AccessChange:
@@ -165,11 +168,16 @@ def _list_warnings(view: View, policy: AccessPolicy) -> list[str]:
         *filter(None, [describe_unprotected_nodes(view)]),
         *_list_subject_warnings(view, policy.Grants),
         *list_violations(view, policy),
+        *list_impact(view, policy),
     ]
     if orphans := join_names([user.Name for user in list_orphaned_users(view, policy)]):
         warnings.insert(0, f"the policy removes users whose provider or rule it lacks: {orphans}")
+    return _shorten(warnings)
+
+
+def _shorten(warnings: list[str]) -> list[str]:
     if (others := len(warnings) - _MAX_WARNINGS) > 0:
-        warnings[_MAX_WARNINGS:] = [f"there are {others} more warnings"]
+        return [*warnings[:_MAX_WARNINGS], f"there are {others} more warnings"]
     return warnings
 
 

@@ -16,6 +16,7 @@
     core/limits.py         a scope's host names, ports and Vault paths
     core/quota.py          a scope's use of its quota
     core/violations.py     the services that a policy leaves outside their scope's limits
+    core/impact.py      how a new policy hinders existing services and secrets
 
 Invariants:
 - A change to a kind of object, a field or a label of Skep without a rule is refused.

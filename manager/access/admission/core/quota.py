@@ -115,6 +115,15 @@ def iter_excesses(usage: Usage, limits: QuotaLimits) -> Iterator[str]:
             yield f"{used / scale:.10g} {unit}, but its Quota.{key} allows {limit / scale:.10g}"
 
 
+def iter_missing_limits(scope: AccessScope, spec: ServiceSpec) -> Iterator[str]:
+    """Yield the keys of a scope's quota for which a service's tasks have no limit."""
+    limits, task = parse_quota(scope), _measure_task(spec.TaskTemplate)
+    if limits.nano_cpus is not None and task.tasks_without_cpu_limit:
+        yield "CPUs"
+    if limits.memory_bytes is not None and task.tasks_without_memory_limit:
+        yield "Memory"
+
+
 def _check_has_limits(scope: AccessScope, name: str, before: Usage, after: Usage) -> None:
     limits = parse_quota(scope)
     lacks_cpus = after.tasks_without_cpu_limit > before.tasks_without_cpu_limit

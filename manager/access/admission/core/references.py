@@ -73,6 +73,15 @@ def check_new_contents(view: View, rights: Rights, spec: ServiceSpec) -> None:
             rights.require("use", kind, get_owner(content), name)
 
 
+def iter_used_objects(view: View, spec: ServiceSpec) -> Iterator[tuple[ListedKind, str, str]]:
+    """Yield the kind, name and owner of each stored secret, config and network of a spec."""
+    for content in iter_contents(view, spec):
+        yield _get_kind(content), get_original_name(content), get_owner(content)
+    for config in (*spec.TaskTemplate.Networks, *spec.Networks):
+        if network := view.networks.get(config.Target):
+            yield "network", network.spec.Name, get_owner(network)
+
+
 def iter_contents(state: View | Transaction, spec: ServiceSpec) -> Iterator[Secret | Config]:
     """Yield the stored secrets and configs that a spec mounts, or names in a label."""
     container = _get_container(spec)

@@ -28,7 +28,7 @@ def list_violations(state: View | Transaction, policy: AccessPolicy) -> list[str
         warnings += _list_excesses(state, scope)
         warnings += [
             f"service {service.spec.Name} {violation}"
-            for service in _list_services(state, scope)
+            for service in list_services(state, scope)
             for violation in _iter_violations(state, scopes, scope, service)
         ]
     return warnings
@@ -40,7 +40,7 @@ def check_scopes(view: View, policy: AccessPolicy) -> Iterator[Finding]:
         for message in _list_excesses(view, scope):
             subject = FindingSubject("stack", scope.stacks[0])
             yield subject.report(FindingLevel.WARNING, "over-quota", message, "skep access show")
-        for service in filter(is_global, _list_services(view, scope)):
+        for service in filter(is_global, list_services(view, scope)):
             if not _has_node(view, scope, service):
                 subject, message = (
                     FindingSubject("service", service.spec.Name),
@@ -49,7 +49,8 @@ def check_scopes(view: View, policy: AccessPolicy) -> Iterator[Finding]:
                 yield subject.report(FindingLevel.WARNING, "no-node", message, "skep access show")
 
 
-def _list_services(state: View | Transaction, scope: AccessScope) -> list[Service]:
+def list_services(state: View | Transaction, scope: AccessScope) -> list[Service]:
+    """Return the services of a scope, sorted by name."""
     services = (service for stack in scope.stacks for service in state.services.by(owner=stack))
     return sorted((s for s in services if not s.is_removed), key=lambda s: s.spec.Name)
 

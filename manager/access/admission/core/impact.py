@@ -1,0 +1,171 @@
+"""Predict how a new policy hinders the services and secrets that already exist.
+
+An administrator may want any of these effects, so only the policy that causes one warns of it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from api.access.fields.references import may_refer
+from api.access.grants import NO_POLICY, GrantIndex
+from api.access.rights import Requirement, Rights
+from api.access.roles import ADMIN, ALL
+from api.access.scopes import ScopeIndex
+from api.errors import PermissionDenied
+from api.references import DEFAULT_DOMAIN
+from api.types.access import AccessPolicy, AccessScope, Grant
+from api.types.container_spec import ContainerSpec
+from api.types.containers import VolumeOptions
+from api.types.stacks import NAMESPACE_LABEL
+from api.types.tasks import TaskState
+from manager.access.admission.core.fields import list_service_requirements
+from manager.access.admission.core.limits import list_vault_requirements
+from manager.access.admission.core.placeholders import get_fixed_prefix
+from manager.access.admission.core.quota import iter_missing_limits
+from manager.access.admission.core.references import iter_used_objects
+from manager.access.admission.core.violations import list_services
+from manager.access.core.nodes import may_run_on
+from manager.access.core.state import get_access_policy
+from manager.core.objects.owners import get_owner
+from manager.core.objects.service import Service
+from manager.core.store.query import View
+from manager.overview.core.finding import join_names
+from manager.secrets.core.names import is_older_version
+from manager.trust.core.checks import parse_image
+from vault.core.sources import parse_source
+
+
+def list_impact(view: View, policy: AccessPolicy) -> list[str]:
+    """Return a warning for each effect that a policy has, and the stored policy does not."""
+    stored = get_access_policy(view) or NO_POLICY
+    known = set(_iter_effects(view, stored))
+    effects = (*_iter_lost_images(view, stored, policy), *_iter_effects(view, policy))
+    return [effect for effect in dict.fromkeys(effects) if effect not in known]
+
+
+def _iter_lost_images(view: View, old: AccessPolicy, new: AccessPolicy) -> Iterator[str]:
+    """Describe the services that leave the scope whose image name they use."""
+    old_scopes, new_scopes = ScopeIndex(old.Scopes), ScopeIndex(new.Scopes)
+    for scope in old.Scopes:
+        for service in list_services(view, scope):
+            image = parse_image(service.spec)
+            new_scope = new_scopes.by_stack.get(get_owner(service))
+            if (
+                (new_scope is None or new_scope.Name != scope.Name)
+                and image is not None
+                and image.domain == DEFAULT_DOMAIN
+                and not image.digest
+                and old_scopes.find_reserving_stack(image.familiar_name) in scope.stacks
+            ):
+                yield (
+                    f"service {service.spec.Name} leaves the scope {scope.Name}: if that scope "
+                    f"built {image.familiar_name}, new tasks look for it on Docker Hub instead"
+                )
+
+
+def _iter_effects(view: View, policy: AccessPolicy) -> Iterator[str]:
+    index = GrantIndex(policy)
+    grants: dict[str, list[Grant]] = {}
+    for grant in policy.Grants:
+        if grant.Entitlements and (grant.Role, grant.Scope) != (ADMIN, ALL):
+            grants.setdefault(grant.Scope, []).append(grant)
+    for scope in policy.Scopes:
+        own = [Grant(Role=ADMIN, Scope=scope.Name), *grants.get(scope.Name, ())]
+        rights = index.sum_grants("every user of the scope", [*own, *grants.get(ALL, ())])
+        for service in list_services(view, scope):
+            effects = (
+                *_iter_volume_effects(rights, scope, service),
+                *_iter_node_effects(view, scope, service),
+                *_iter_change_effects(view, rights, scope, service),
+            )
+            yield from (f"service {service.spec.Name} {effect}" for effect in effects)
+        yield from _iter_vault_effects(view, scope)
+
+
+def _iter_volume_effects(rights: Rights, scope: AccessScope, service: Service) -> Iterator[str]:
+    """Describe the volumes that may be outside the scope. Only their nodes know for certain."""
+    for mount in (service.spec.TaskTemplate.ContainerSpec or ContainerSpec()).Mounts:
+        if mount.Type != "volume" or not mount.Source:
+            continue
+        name, is_whole = get_fixed_prefix(mount.Source, service.spec.Name)
+        if is_whole and name in scope.Volumes:
+            continue
+        label = ((mount.VolumeOptions or VolumeOptions()).Labels or {}).get(NAMESPACE_LABEL, "")
+        owner = label or rights.scopes.find_reserving_stack(name)
+        if owner and owner not in scope.stacks:
+            yield (
+                f"mounts the volume {mount.Source} of the stack {owner}: nodes reject new tasks "
+                f"unless the scope {scope.Name} lists it in Volumes"
+            )
+        elif not label:
+            yield (
+                f"mounts the volume {mount.Source}, which has no stack label: a node rejects new "
+                f"tasks if its volume is not the scope's, unless {scope.Name} lists it in Volumes"
+            )
+
+
+def _iter_node_effects(view: View, scope: AccessScope, service: Service) -> Iterator[str]:
+    tasks = view.tasks.by(service=service.id)
+    node_ids = {task.node_id for task in tasks if task.desired_state <= TaskState.RUNNING}
+    claimed_ids = {claim.node_id for claim in view.claims.by(service=service.spec.Name)}
+    for ids, state, effect in (
+        (claimed_ids, "has claims", "their slots get no new tasks"),
+        (node_ids - claimed_ids, "runs", "its tasks there, with their volumes, will not return"),
+    ):
+        nodes = filter(None, map(view.nodes.get, ids))
+        if names := join_names(
+            [node.display_name for node in nodes if not may_run_on(scope, node)]
+        ):
+            yield (
+                f"{state} on {names}, which the Nodes and Managers of the scope {scope.Name} "
+                f"exclude: {effect}"
+            )
+
+
+def _iter_change_effects(
+    view: View, rights: Rights, scope: AccessScope, service: Service
+) -> Iterator[str]:
+    """Describe why the scope's users could not change a service, even with all of their grants."""
+    stack, spec = get_owner(service), service.spec
+    for kind, name, owner in iter_used_objects(view, spec):
+        if not may_refer(rights.scopes, stack, kind, name, owner):
+            yield (
+                f"uses the {kind} {name}: its deployers cannot update it unless the scope "
+                f"{scope.Name} lists that in {kind.capitalize()}s"
+            )
+    for requirement in list_service_requirements(spec, stack, scope):
+        if not _is_met(rights, stack, requirement):
+            yield (
+                f"has {requirement.field}: its deployers cannot update it without "
+                f"{_describe_need(requirement)}, which no grant in the scope {scope.Name} gives"
+            )
+    for key in iter_missing_limits(scope, spec):
+        yield (
+            f"has no limit for the Quota.{key} of the scope {scope.Name}: its users cannot add "
+            "tasks without one"
+        )
+
+
+def _is_met(rights: Rights, stack: str, requirement: Requirement) -> bool:
+    try:
+        rights.require_entitlements(stack, [requirement])
+    except PermissionDenied:
+        return False
+    return True
+
+
+def _describe_need(requirement: Requirement) -> str:
+    if requirement.entitlement is None:
+        return "rights in the whole cluster"
+    return f"the entitlement '{requirement.entitlement}'"
+
+
+def _iter_vault_effects(view: View, scope: AccessScope) -> Iterator[str]:
+    for secret in (s for stack in scope.stacks for s in view.secrets.by(owner=stack)):
+        source = None if is_older_version(secret) else parse_source(secret.spec)
+        if source is not None and list_vault_requirements(source.path, scope):
+            yield (
+                f"secret {secret.spec.Name} reads {source.path}: its deployers cannot rotate or "
+                f"change it unless the scope {scope.Name} lists that in VaultPaths"
+            )
