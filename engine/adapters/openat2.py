@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 
 from process import linux
 
@@ -14,6 +15,21 @@ def open_in_root(root: int, path: str, flags: int) -> int:
     Source:  openat2(2), RESOLVE_IN_ROOT.
     """
     return _open(root, path, flags, linux.RESOLVE_IN_ROOT)
+
+
+def open_regular_file(root: int, path: str) -> int | None:
+    """Open a file for reading, as `open_in_root` does; return None if it is not a regular file.
+
+    Other files are never opened: an image or a context may hold a node for any of the host's
+    devices, and opening some, such as a watchdog, has an effect.
+    """
+    path_fd = open_in_root(root, path, os.O_PATH)
+    try:
+        if not stat.S_ISREG(os.fstat(path_fd).st_mode):
+            return None
+        return os.open(f"/proc/self/fd/{path_fd}", os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+    finally:
+        os.close(path_fd)
 
 
 def open_beneath(root: int, path: str, flags: int) -> int:

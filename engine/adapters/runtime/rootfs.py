@@ -6,11 +6,10 @@ import asyncio
 import errno
 import os
 import posixpath
-import stat
 from pathlib import Path
 
 from api.errors import Internal, InvalidArgument
-from engine.adapters.openat2 import open_in_root
+from engine.adapters.openat2 import open_in_root, open_regular_file
 from process.tasks import finish_in_thread
 
 _NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EACCES, errno.ENXIO})
@@ -40,17 +39,16 @@ class RootfsFiles:
 def _read(root: Path, path: str, limit: int) -> bytes:
     root_fd = os.open(root, _DIRECTORY_FLAGS | os.O_CLOEXEC)
     try:
-        # Non-blocking: if the path is a pipe, we must not wait for its writer.
-        fd = open_in_root(root_fd, path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
+        fd = open_regular_file(root_fd, path)
     except OSError as error:
         if error.errno in _NOT_FOUND_ERRNOS:
             return b""
         raise Internal(f"cannot read {path} of the container: {error.strerror}") from error
     finally:
         os.close(root_fd)
+    if fd is None:
+        return b""
     with os.fdopen(fd, "rb") as file:
-        if not stat.S_ISREG(os.fstat(fd).st_mode):
-            return b""
         return file.read(limit)
 
 

@@ -42,7 +42,7 @@ class ReadableRef:
                 modTime=file_stat.st_mtime_ns,
             )
 
-        return self._with_open_file(path, os.O_PATH, to_stat)
+        return self._with_open_file(path, to_stat)
 
     def read(self, path: str, offset: int, length: int) -> bytes:
         """Read part of a file; a length of 0 reads to the end.
@@ -57,16 +57,18 @@ class ReadableRef:
             remaining = max(file_stat.st_size - offset, 0)
             if (size := min(length or remaining, remaining)) > _MAX_READ_BYTES:
                 raise InvalidArgument(f"{path[:200]} is larger than {_MAX_READ_BYTES} bytes")
-            return os.pread(fd, size, offset)
+            with open(f"/proc/self/fd/{fd}", "rb") as file:
+                return os.pread(file.fileno(), size, offset)
 
-        return self._with_open_file(path, os.O_RDONLY | os.O_NONBLOCK, read)
+        return self._with_open_file(path, read)
 
-    def _with_open_file(self, path: str, flags: int, callback: Callable[[int], T]) -> T:
+    def _with_open_file(self, path: str, callback: Callable[[int], T]) -> T:
+        """Pass an O_PATH descriptor, since the path may be a node for a device of the host."""
         if self.name and path.strip("/") == self.name:
             [path] = os.listdir(self.root)
         root_fd = os.open(self.root, os.O_PATH | os.O_DIRECTORY)
         try:
-            fd = open_in_root(root_fd, path, flags)
+            fd = open_in_root(root_fd, path, os.O_PATH)
         except (OSError, ValueError) as error:
             raise NotFound(f"open {path[:200]}: no such file or directory") from error
         finally:

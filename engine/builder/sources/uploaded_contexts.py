@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import os
-import stat
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 from api.errors import InvalidArgument, NotFound, Unsupported
 from api.ids import new_id
-from engine.adapters.openat2 import open_in_root
+from engine.adapters.openat2 import open_regular_file
 from engine.adapters.trash import Trash
 from engine.adapters.unpacking.source import detect_compression
 from engine.adapters.unpacking.tar import BLOCK
@@ -213,17 +212,14 @@ def _read_file(root: Path, path: str) -> bytes:
     """Read a file, resolving symlinks inside `root`. Errors: OSError, InvalidArgument."""
     root_fd = os.open(root, os.O_PATH | os.O_DIRECTORY)
     try:
-        fd = open_in_root(root_fd, path, os.O_RDONLY | os.O_NONBLOCK)
+        fd = open_regular_file(root_fd, path)
     finally:
         os.close(root_fd)
-    try:
-        status = os.fstat(fd)
-        if not stat.S_ISREG(status.st_mode) or status.st_size > SMALL_FILE_BYTES:
-            raise InvalidArgument(
-                f"{path[:200]} in the build context must be a regular file "
-                f"of at most {SMALL_FILE_BYTES >> 20} MiB"
-            )
-        with open(fd, "rb", closefd=False) as file:
-            return file.read()
-    finally:
-        os.close(fd)
+    if fd is not None:
+        with open(fd, "rb") as file:
+            if os.fstat(fd).st_size <= SMALL_FILE_BYTES:
+                return file.read()
+    raise InvalidArgument(
+        f"{path[:200]} in the build context must be a regular file "
+        f"of at most {SMALL_FILE_BYTES >> 20} MiB"
+    )
