@@ -35,6 +35,8 @@ UMOUNT_NOFOLLOW = 0x8
 AT_FDCWD = -100
 AT_SYMLINK_NOFOLLOW = 0x100
 AT_EMPTY_PATH = 0x1000
+AT_RECURSIVE = 0x8000
+MOUNT_ATTR_RDONLY = 0x1
 OPEN_TREE_CLONE = 0x1
 MOVE_MOUNT_F_EMPTY_PATH = 0x4
 MOVE_MOUNT_T_SYMLINKS = 0x10
@@ -47,6 +49,7 @@ RESOLVE_IN_ROOT = 0x10
 _IS_X86_64 = os.uname().machine == "x86_64"
 _SYS_PIVOT_ROOT = 155 if _IS_X86_64 else 41
 _SYS_OPEN_TREE, _SYS_MOVE_MOUNT, _SYS_OPENAT2 = 428, 429, 437  # the same on every architecture
+_SYS_MOUNT_SETATTR = 442
 _SYS_X32_GETPID = 0x40000000 + 39
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -86,6 +89,13 @@ def move_mount(mount_fd: int, target: str, flags: int = 0) -> None:
     """Attach a mount from `open_tree` at `target`."""
     flags |= MOVE_MOUNT_F_EMPTY_PATH
     _check(_syscall(_SYS_MOVE_MOUNT, mount_fd, b"", AT_FDCWD, os.fsencode(target), flags), target)
+
+
+def mount_setattr(mount_fd: int, attributes: int, propagation: int) -> None:
+    """Set attributes and the propagation of a mount and its submounts (Linux 5.12)."""
+    values = (ctypes.c_uint64 * 4)(attributes, 0, propagation, 0)
+    size, flags = ctypes.c_size_t(ctypes.sizeof(values)), AT_EMPTY_PATH | AT_RECURSIVE
+    _check(_syscall(_SYS_MOUNT_SETATTR, mount_fd, b"", flags, values, size), "mount_setattr")
 
 
 def pivot_root(new_root: str, put_old: str) -> None:

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import errno
 import os
+import stat
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -146,20 +148,22 @@ def _enter_stopped(view: StoppedRootfs) -> None:
 
 def _bind_mount(root: int, bind: BindMount) -> None:
     """Add one bind mount; skip it if its source or its destination is gone."""
-    remounts = [linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY] if bind.read_only else []
-    for flags in (linux.MS_BIND | linux.MS_REC, *remounts):
+    with ExitStack() as descriptors:
         try:
             target = open_in_root(root, bind.destination, os.O_PATH)
-        except OSError as error:
-            if error.errno in {errno.ENOENT, errno.ENOTDIR}:
-                return
-            raise
-        try:
-            _mount(bind.source, f"/proc/self/fd/{target}", flags)
+            descriptors.callback(os.close, target)
+            flags = linux.OPEN_TREE_CLONE | linux.AT_RECURSIVE | os.O_CLOEXEC
+            tree = linux.open_tree(linux.AT_FDCWD, bind.source, flags)
+            descriptors.callback(os.close, tree)
         except (FileNotFoundError, NotADirectoryError):
             return
-        finally:
-            os.close(target)
+        if stat.S_ISDIR(os.fstat(tree).st_mode) != stat.S_ISDIR(os.fstat(target).st_mode):
+            return
+        linux.move_mount(tree, f"/proc/self/fd/{target}", linux.MOVE_MOUNT_T_SYMLINKS)
+        if bind.read_only:  # by descriptor: the mount may have covered a symlink in its own path
+            _mount(
+                None, f"/proc/self/fd/{tree}", linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY
+            )
 
 
 def _mount(source: str | None, target: str, flags: int) -> None:

@@ -236,6 +236,22 @@ def test_cp_to_a_read_only_rootfs_or_volume_is_refused(
     assert container.put_archive("/rw", tar_of(("x", b"x")))
 
 
+def test_cp_cannot_write_to_a_read_only_mount_that_covers_its_own_path(
+    daemon: Node, tmp_path: Path
+) -> None:
+    """Once the mount is at /d, the link /d/sub is gone, so a remount by path would miss it."""
+    ref = create_container(daemon)
+    link = tarfile.TarInfo("d/sub")
+    link.type, link.linkname = tarfile.SYMTYPE, "/d"
+    daemon.api().containers.get(ref).put_archive("/", link.tobuf() + bytes(1024))
+    image_id = daemon.docker("commit", ref).stdout.strip()
+    ref = daemon.docker("create", "-v", f"{tmp_path}:/d/sub:ro", image_id).stdout.strip()
+
+    status, _ = put_archive(daemon, ref, "path=/d", tar_of(("x", b"x")))
+
+    assert (status, list(tmp_path.iterdir())) == (403, [])
+
+
 def test_directory_is_not_replaced_by_a_file(daemon: Node, container_id: str) -> None:
     """The docker CLI requests this with noOverwriteDirNonDir."""
     status, text = put_archive(
