@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
+from api.access.fields.mounts import list_target_requirements
 from api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from api.access.rights import Requirement
 from api.types.access import Entitlement
 from engine.builder.cache.core.keys import list_inputs
 from engine.builder.plan.options import BuildOptions
-from engine.builder.plan.steps import BuildPlan, GitFiles, RemoteFile, RunCommand
+from engine.builder.plan.steps import BuildPlan, GitFiles, Mount, RemoteFile, RunCommand
 
 _HARMLESS_MOUNTS: Final = frozenset({"bind", "cache", "tmpfs", "secret", "ssh"})
 
@@ -19,6 +20,13 @@ def _list_network_requirements(network: str, field: str) -> list[Requirement]:
     if network.startswith("container:"):
         return [Requirement(f"{field}=container", None)]
     return require_if(network == "host", f"{field}=host", Entitlement.HOST_NAMESPACES)
+
+
+def _iter_mount_requirements(mounts: Iterable[Mount], _field: str) -> Iterator[Requirement]:
+    for mount in mounts:
+        field = f"RUN --mount=type={mount.kind}"
+        yield from require_if(mount.kind not in _HARMLESS_MOUNTS, field, None)
+        yield from list_target_requirements(mount.target, field)
 
 
 LIMIT_RULES: Final[Mapping[str, FieldRule]] = {
@@ -52,11 +60,7 @@ OPTION_RULES: Final[Mapping[str, FieldRule]] = {
 
 COMMAND_RULES: Final[Mapping[str, FieldRule]] = {
     **dict.fromkeys(("arguments", "environment", "proxies", "directory", "user"), HARMLESS),
-    "mounts": lambda mounts, _: [
-        Requirement(f"RUN --mount=type={mount.kind}", None)
-        for mount in mounts
-        if mount.kind not in _HARMLESS_MOUNTS
-    ],
+    "mounts": _iter_mount_requirements,
     "network": lambda network, _: _list_network_requirements(network, "RUN --network"),
     "is_privileged": lambda *_: [Requirement("RUN --security=insecure", Entitlement.PRIVILEGED)],
 }

@@ -53,6 +53,7 @@ def test_ordinary_build_needs_no_entitlement() -> None:
     ("text", "options", "expected"),
     [
         ("FROM base\nRUN --security=insecure true", {}, Entitlement.PRIVILEGED),
+        ("FROM base\nRUN --mount=type=cache,target=/dev true", {}, Entitlement.SECURITY_OPTIONS),
         ("FROM trigger", {}, Entitlement.PRIVILEGED),
         ("FROM base\nRUN --network=host true", {}, Entitlement.HOST_NAMESPACES),
         ("FROM base", {"network": "container:web"}, None),
