@@ -23,13 +23,13 @@ VERSION: Final = 2
 
 ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     AssignedSecret: {"LeaseLabels": 2},
-    AssignedTask: {"ReloadNumber": 2, "Owner": 1},
+    AssignedTask: {"ReloadNumber": 2, "Owner": 1, "Confinement": 1},
     ClusterNetwork: {"Owner": 1},
     TaskStatus: {"Reload": 2},
 }
 """The fields added after version 1, by Struct, with the oldest version that may receive them.
 
-That is 1 for an owner: older nodes enforce no policy, and lose nothing by ignoring it.
+That is 1 for the fields of access control: older nodes enforce no policy, and ignore them.
 """
 
 _PLUGIN_TYPE: Final = "Skep"

@@ -20,6 +20,7 @@ from agent.ports.executor import ExitStatus, RunningContainer
 from api.errors import Internal, NoSuchContainer, NotFound, NotModified, SkepError
 from api.references import parse_normalized
 from api.signals import parse_signal
+from api.types.assignments import Confinement
 from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.containers import ContainerCreateRequest
 from engine.containers.api_socket import remount_limited_socket
@@ -61,13 +62,19 @@ class EngineExecutor:
         self._pulls: dict[str, asyncio.Task[None]] = {}
         self._start_semaphore = asyncio.Semaphore(_MAX_CONCURRENT_STARTS)
 
-    async def ensure_image(self, reference: str, auth: str, owner: str = "") -> None:
+    async def ensure_image(
+        self,
+        reference: str,
+        auth: str,
+        owner: str = "",
+        confinement: Confinement = Confinement.NONE,
+    ) -> None:
         """Pull the image if it is missing, or if its tag has changed in the registry.
 
         Concurrent tasks share one pull. If the registry fails, the local image with that name is
         used. The image's signature is verified here, where the credentials are known.
         """
-        admission = self._get_admission()
+        admission = self._get_admission(owner, confinement)
         images = self._env.images if admission is None else admission.select_images(owner)
         pull_key = f"{reference} {auth} {images.access.home if images.access else ''}"
         pull_task = self._pulls.get(pull_key)
@@ -117,7 +124,7 @@ class EngineExecutor:
                 secret_env=secret_env,
                 is_task=True,
                 owner=container.owner,
-                admission=self._get_admission(),
+                admission=self._get_admission(container.owner, container.confinement),
             )
         return response.Id
 
@@ -236,12 +243,12 @@ class EngineExecutor:
             await remove(self._env, container_id, force=True, volumes=True)
         self._overlay.preallocated.discard(container_id)
 
-    def _get_admission(self) -> Admission | None:
-        if (scopes := self._env.scopes.get_index()) is None:
+    def _get_admission(self, owner: str, confinement: Confinement) -> Admission | None:
+        if self._env.scopes.get_policy() is None and not confinement:
             return None
-        from engine.access.admission import TaskAdmission  # noqa: PLC0415 - off in most clusters
+        from engine.access.tasks import create_admission  # noqa: PLC0415 - off in most clusters
 
-        return TaskAdmission(self._env, scopes)
+        return create_admission(self._env, owner, confinement)
 
     async def _pull_or_refresh(self, images: ImagesEnv, reference: str, auth: str) -> None:
         try:

@@ -19,7 +19,7 @@ from agent.core.socket_grant import build_socket_labels
 from api.container_templates import TemplateContext, expand_container
 from api.errors import InvalidArgument, NoSuchNetwork, Unsupported
 from api.templates.limits import Budget
-from api.types.assignments import AssignedTask
+from api.types.assignments import AssignedTask, Confinement
 from api.types.cluster_networks import ClusterNetwork
 from api.types.container_spec import ContainerSpec
 from api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, Mount
@@ -53,6 +53,7 @@ class TaskContainer:
     name: str
     request: ContainerCreateRequest
     owner: str = ""
+    confinement: Confinement = Confinement.NONE
 
 
 def build_task_container(
@@ -91,7 +92,7 @@ def build_task_container(
         NetworkingConfig=_build_networking_config(task, networks),
     )
     owner = task.Owner or task.ServiceLabels.get(NAMESPACE_LABEL, "")  # older managers send none
-    return TaskContainer(task_name(task), request, owner)
+    return TaskContainer(task_name(task), request, owner, task.Confinement)
 
 
 def expand_container_spec(task: AssignedTask, node: TemplateNodeInfo) -> ContainerSpec:

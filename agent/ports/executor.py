@@ -8,6 +8,7 @@ from typing import Protocol
 
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
+from api.types.assignments import Confinement
 from api.types.cluster_networks import PortConfig
 
 
@@ -30,7 +31,13 @@ class RunningContainer:
 class Executor(Protocol):
     """Runs one container per task. All calls raise SkepError; NoSuchContainer if it was removed."""
 
-    async def ensure_image(self, reference: str, auth: str, owner: str = "") -> None:
+    async def ensure_image(
+        self,
+        reference: str,
+        auth: str,
+        owner: str = "",
+        confinement: Confinement = Confinement.NONE,
+    ) -> None:
         """Pull the image if the stack `owner` lacks it; `auth` has the form of X-Registry-Auth."""
         ...
 

@@ -102,7 +102,7 @@ class TaskController:
 
     async def _create(self, container: TaskContainer) -> None:
         await self._env.executor.ensure_image(
-            container.request.Image, self._task.RegistryAuth, container.owner
+            container.request.Image, self._task.RegistryAuth, container.owner, container.confinement
         )
         check_claimed_volumes(self._env.executor, self._task, container)
         # After the pull, so that credentials do not age during it.

@@ -10,8 +10,8 @@ from typing import Final
 from api.access.principal import STACK_SCOPE_PREFIX
 from api.access.rights import NO_PERMISSIONS, Permissions, Rights
 from api.access.roles import ADMIN, ALL, BUILT_IN_ROLES, expand_role
-from api.access.scopes import ScopeIndex
-from api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
+from api.access.scopes import ScopeIndex, build_implied_scope
+from api.types.access import AccessPolicy, Entitlement, Grant
 
 NO_POLICY: Final = AccessPolicy()
 """Stands in for the policy of a cluster that has none."""
@@ -66,8 +66,6 @@ class GrantIndex:
             return self.sum_grants(user, [Grant(Role=role, Scope=scope)])
         index = self
         if self.policy is NO_POLICY:
-            # The prefix keeps a stack's name from reading as `*`; image names contain the result.
-            implied = AccessScope(Name=f"stack-{stack}", Stacks=[stack])
-            index = GrantIndex(AccessPolicy(Scopes=[implied]))
+            index = GrantIndex(AccessPolicy(Scopes=[build_implied_scope(stack)]))
         own = index.scopes.by_stack.get(stack)
         return index.sum_grants(user, [Grant(Role=role, Scope=own.Name)] if own else [])

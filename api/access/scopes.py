@@ -12,6 +12,12 @@ MAX_STACK_NAME_LENGTH: Final = 63
 _END_OF_PREFIX: Final = re.compile(r"[-_./]|\Z")
 
 
+def build_implied_scope(stack: str) -> AccessScope:
+    """Return the scope of a stack in a cluster without a policy."""
+    # The prefix keeps a stack's name from reading as `*`; image names contain the result.
+    return AccessScope(Name=f"stack-{stack}", Stacks=[stack])
+
+
 class ScopeIndex:
     """The scopes of a policy, by their names and by their stacks."""
 

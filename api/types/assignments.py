@@ -5,12 +5,25 @@ Only managers and agents use these types; they follow the API's spelling.
 
 from __future__ import annotations
 
+from enum import StrEnum
+
 from msgspec import Struct, field
 
 from api.types.cluster_networks import PortConfig
 from api.types.objects import Driver
 from api.types.resources import GenericResource
 from api.types.tasks import TaskSpec, TaskState, TaskStatus, VolumeAttachment
+
+
+class Confinement(StrEnum):
+    """The reach of the restricted users who wrote a service that is in no scope of a policy.
+
+    STACK is that of a limited socket in a cluster without a policy.
+    """
+
+    NONE = ""
+    CLUSTER = "cluster"
+    STACK = "stack"
 
 
 class AssignedNetwork(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -54,6 +67,7 @@ class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
     RegistryAuth: str = ""
     ReloadNumber: int = 0
     Owner: str = ""
+    Confinement: Confinement = Confinement.NONE
 
 
 class AssignedSecret(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -1,7 +1,7 @@
-"""Admit new containers: a restricted user's, and those of a scope's tasks.
+"""Admit a restricted user's new container.
 
-Both judge the final record, after the image's configuration and the daemon's defaults are merged in
-and all references are resolved.
+The checks see the final record, after the image's configuration and the daemon's defaults are
+merged in and all references are resolved.
 """
 
 from __future__ import annotations
@@ -13,25 +13,22 @@ from msgspec.structs import replace
 from api.access.fields.references import ListedKind, check_reference, check_unlisted
 from api.access.ownership import check_name
 from api.access.rights import AdminRequired, Rights
-from api.access.roles import ADMIN, ALL
-from api.access.scopes import ScopeIndex
 from api.errors import AmbiguousPrefix, NoSuchNetwork, PermissionDenied
-from api.types.access import AccessPolicy, Entitlement
 from api.types.networks import EndpointSettings
 from engine.access.core.fields import list_binding_requirements
 from engine.access.holdings import (
+    list_anonymous_volume_users,
     list_attachment_requirements,
     list_holdings,
     list_joined_ids,
-    list_stored_volume_requirements,
 )
 from engine.access.names import check_own_labels, is_foreign_label
-from engine.containers.confinement import check_endpoint, move_to_own_bridge, needs_own_bridge
+from engine.containers.confinement import check_endpoint, confine
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.links import parse_links
 from engine.core.runtime.mount_points import MountRecord, volumes_from_names
-from engine.images.access.views import restrict_to_container, restrict_to_task
+from engine.images.access.views import restrict_to_container
 from engine.images.env import ImagesEnv
 from engine.networks.record import NetworkRecord
 
@@ -61,9 +58,7 @@ class UserAdmission:
             mounts=[mount for mount in record.mounts if not mount.hidden],
             is_confined=scope is not None,
         )
-        if scope is not None and needs_own_bridge(record, scope):
-            return move_to_own_bridge(self.env, record, scope)
-        return record
+        return record if scope is None else confine(self.env, record, scope)
 
     def check(self, record: ContainerRecord) -> None:
         """Check the container's references and entitlements. Errors: PermissionDenied."""
@@ -75,7 +70,7 @@ class UserAdmission:
             raise AdminRequired(rights.user, "HostConfig.Links on the default bridge")
         for mount in record.mounts:
             if mount.kind == "volume":
-                self._check_volume(stack, mount)
+                self._check_volume(record, mount)
         self.check_networks(record)
         rights.require_entitlements(stack, list_holdings(self.env, record, scope))
         rights.require_entitlements(stack, list_binding_requirements(host_config, scope))
@@ -109,11 +104,14 @@ class UserAdmission:
             )
         rights.require_entitlements(other.stack, list_holdings(self.env, other, other_scope))
 
-    def _check_volume(self, stack: str, mount: MountRecord) -> None:
-        rights = self.rights
+    def _check_volume(self, record: ContainerRecord, mount: MountRecord) -> None:
+        rights, stack = self.rights, record.stack
         if volume := self.env.volumes.store.find(mount.volume):
             check_reference(rights.scopes, stack, "volume", volume.name, volume.stack)
             self._require_use("volume", stack, volume.name, volume.stack)
+            for other in list_anonymous_volume_users(self.env, volume, record):
+                holdings = list_holdings(self.env, other, rights.get_scope(other.stack))
+                rights.require_entitlements(other.stack, holdings)
             return
         rights.require("create", "volume", stack)
         check_name(rights, "volume", mount.volume, stack)
@@ -123,53 +121,6 @@ class UserAdmission:
     def _require_use(self, kind: ListedKind, stack: str, name: str, owner: str) -> None:
         has_scope = self.rights.get_scope(stack) is not None
         self.rights.require("use", kind, stack if has_scope else owner, name)
-
-
-@dataclass(frozen=True, slots=True)
-class TaskAdmission:
-    """The `Admission` of a task's container. Managers have judged all but the node's objects."""
-
-    env: ContainersEnv
-    scopes: ScopeIndex
-
-    def select_images(self, stack: str) -> ImagesEnv:
-        """Return the shared images, and those of the stack's scope."""
-        return restrict_to_task(self.env.images, self.scopes, stack)
-
-    def adjust(self, record: ContainerRecord) -> ContainerRecord:
-        """Move a task without networks to its scope's bridge."""
-        scope = self.scopes.by_stack.get(record.stack)
-        if scope is not None and needs_own_bridge(record, scope):
-            return move_to_own_bridge(self.env, record, scope)
-        return record
-
-    def check(self, record: ContainerRecord) -> None:
-        """Check the volumes that already exist. Errors: PermissionDenied."""
-        scope = self.scopes.by_stack.get(record.stack)
-        for mount in record.mounts:
-            volume = self.env.volumes.store.find(mount.volume)
-            if volume is None:
-                continue
-            check_reference(self.scopes, record.stack, "volume", volume.name, volume.stack)
-            if (
-                volume.options != mount.volume_options
-                and list_stored_volume_requirements(volume, scope)
-                and (scope or _has_unentitled_cluster_grant(self.env.scopes.get_policy()))
-            ):
-                raise PermissionDenied(
-                    f"the volume {volume.name} has options that need the entitlement 'host-paths': "
-                    "repeat them in the service's mount, so that the managers can check them"
-                )
-
-
-def _has_unentitled_cluster_grant(policy: AccessPolicy | None) -> bool:
-    """Return whether a user without `host-paths` may have written a service outside all scopes."""
-    return policy is not None and any(
-        grant.Scope == ALL
-        and grant.Role not in {ADMIN, "viewer", "operator"}
-        and Entitlement.HOST_PATHS not in grant.Entitlements
-        for grant in policy.Grants
-    )
 
 
 def _find_network(env: ContainersEnv, ref: str) -> NetworkRecord | None:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from api.access.fields.mounts import is_bind_volume, list_volume_requirements
+from api.access.fields.networks import SUBINTERFACE_DRIVERS
 from api.access.fields.rules import apply_rules, require_if
 from api.access.privileges import list_socket_requirements
 from api.access.rights import Requirement
@@ -24,10 +25,9 @@ from engine.containers.host_checks import default_cgroupns_mode
 from engine.containers.record import ContainerRecord
 from engine.core.containers.create_checks import joined_container
 from engine.core.runtime.oci_security import READONLY_PATHS, SecurityOptions, masked_paths
+from engine.core.volume import ANONYMOUS_LABEL
 from engine.networks.record import NetworkRecord
 from engine.volumes.record import VolumeRecord
-
-_SUBINTERFACE_DRIVERS = frozenset({"macvlan", "ipvlan"})
 
 
 def list_holdings(
@@ -52,6 +52,16 @@ def list_joined_ids(record: ContainerRecord) -> set[str]:
     return set(filter(None, map(joined_container, modes)))
 
 
+def list_anonymous_volume_users(
+    env: ContainersEnv, volume: VolumeRecord, record: ContainerRecord
+) -> list[ContainerRecord]:
+    """Return the other containers of an anonymous volume, which is a part of their files."""
+    if ANONYMOUS_LABEL not in (volume.labels or {}):
+        return []
+    other_ids = set(env.volumes.store.references(volume.name)) - {record.id}
+    return [*filter(None, map(env.store.find, other_ids))]
+
+
 def list_stored_volume_requirements(
     volume: VolumeRecord, scope: AccessScope | None
 ) -> list[Requirement]:
@@ -70,7 +80,7 @@ def list_attachment_requirements(
         return requirements
     field = f"the network {network.name}"
     is_listed = scope is not None and network.name in scope.Networks
-    is_on_host_link = network.driver in _SUBINTERFACE_DRIVERS and not is_listed
+    is_on_host_link = network.driver in SUBINTERFACE_DRIVERS and not is_listed
     return [
         *requirements,
         *require_if(network.driver == "host", field, Entitlement.HOST_NAMESPACES),

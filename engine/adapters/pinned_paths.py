@@ -17,7 +17,7 @@ from typing import TypeVar
 from api.errors import Internal, InvalidArgument, NotFound
 from engine.adapters.openat2 import open_beneath, open_in_root
 from engine.adapters.volume_mount import unmount_all
-from process.linux import MS_BIND, mount
+from process import linux
 from process.tasks import finish_in_thread
 
 T = TypeVar("T")
@@ -41,6 +41,14 @@ class BindMountPinner:
         """
         target = self._root / container_id / str(number)
         await _run_in_thread(lambda: _pin(base, subpath, target, is_root=is_root))
+        return target
+
+    async def pin_read_only(
+        self, container_id: str, number: int, source: str, *, is_recursive: bool
+    ) -> Path:
+        """Bind-mount a host path read-only, and return the mount point."""
+        target = self._root / container_id / str(number)
+        await _run_in_thread(lambda: _pin_read_only(source, target, is_recursive=is_recursive))
         return target
 
     async def create_mount_point(self, container_id: str, number: int) -> Path:
@@ -75,9 +83,27 @@ def _pin(base: Path, subpath: str, target: Path, *, is_root: bool) -> None:
         is_file = not stat.S_ISDIR(os.fstat(descriptor).st_mode)
         _recreate_mount_point(target, is_file=is_file)
         # The magic link in /proc/self/fd refers to the open file, even after a rename.
-        mount(f"/proc/self/fd/{descriptor}", target, "", MS_BIND, "")
+        linux.mount(f"/proc/self/fd/{descriptor}", target, "", linux.MS_BIND, "")
     finally:
         os.close(descriptor)
+
+
+def _pin_read_only(source: str, target: Path, *, is_recursive: bool) -> None:
+    flags = linux.OPEN_TREE_CLONE | os.O_CLOEXEC | (linux.AT_RECURSIVE if is_recursive else 0)
+    tree = linux.open_tree(linux.AT_FDCWD, source, flags)
+    try:
+        _recreate_mount_point(target, is_file=not stat.S_ISDIR(os.fstat(tree).st_mode))
+        # As a slave, the copy's unmount does not propagate to the host's submounts.
+        linux.mount_setattr(tree, linux.MOUNT_ATTR_RDONLY, linux.MS_SLAVE)
+        linux.move_mount(tree, str(target))
+    except OSError as error:
+        if error.errno != errno.ENOSYS:
+            raise
+        # Before Linux 5.12, submounts would stay writable, so they are left out.
+        linux.mount(source, target, "", linux.MS_BIND, "")
+        linux.mount("", target, "", linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY, "")
+    finally:
+        os.close(tree)
 
 
 def _open(base: Path, subpath: str, *, is_root: bool) -> int:

@@ -1,4 +1,4 @@
-"""Keep a scope's containers on the networks that the scope may use.
+"""Keep a scope's containers within the networks and host paths that the scope may use.
 
 A container's record names its networks, and a name can pass to another scope while the container is
 stopped. Every start therefore checks the networks again, and then uses their ids.
@@ -11,6 +11,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from api.access.fields.mounts import is_read_only_path
 from api.access.fields.references import check_reference, check_shared_name
 from api.access.scopes import ScopeIndex
 from api.errors import PermissionDenied
@@ -29,12 +30,28 @@ from engine.settings import NO_BRIDGE
 _BRIDGE_SUFFIX = ".bridge"
 
 
-def needs_own_bridge(record: ContainerRecord, scope: AccessScope) -> bool:
-    """Return whether a container asks for the default bridge, which its scope does not list."""
-    return DEFAULT_BRIDGE in record.requested_endpoints and DEFAULT_BRIDGE not in scope.Networks
+def confine(env: ContainersEnv, record: ContainerRecord, scope: AccessScope) -> ContainerRecord:
+    """Pin a scope's read-only host paths, and give the container the scope's bridge.
+
+    runc makes a mount read-only by looking up its destination again. With symbolic links, an image
+    can make that lookup find another mount, which leaves the host path writable.
+    """
+    mounts = [
+        replace(mount, pin_read_only=True)
+        if mount.kind == "bind"
+        and mount.read_only
+        and not mount.shallow_read_only
+        and is_read_only_path(scope, mount.source)
+        else mount
+        for mount in record.mounts
+    ]
+    record = replace(record, mounts=mounts)
+    if DEFAULT_BRIDGE in record.requested_endpoints and DEFAULT_BRIDGE not in scope.Networks:
+        return _move_to_own_bridge(env, record, scope)
+    return record
 
 
-def move_to_own_bridge(
+def _move_to_own_bridge(
     env: ContainersEnv, record: ContainerRecord, scope: AccessScope
 ) -> ContainerRecord:
     """Replace the default bridge, which all scopes would share, with the scope's own bridge."""

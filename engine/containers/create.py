@@ -284,7 +284,7 @@ async def _create_volume(
     if mount.anonymous:
         labels["com.docker.volume.anonymous"] = ""
     is_new = env.volumes.store.find(mount.volume) is None
-    await create_volume(
+    volume = await create_volume(
         env.volumes,
         mount.volume,
         driver=mount.driver,
@@ -292,7 +292,7 @@ async def _create_volume(
         labels=labels or None,
         owner=record.stack,
     )
-    if is_new:
+    if is_new and volume.owner == record.stack:  # another scope may have been faster
         rollback.push_async_callback(_roll_back_volume, env, mount.volume)
     acquire(env.volumes, mount.volume, record.id)
     rollback.callback(release, env.volumes, mount.volume, record.id)

@@ -13,6 +13,7 @@ from engine.volumes.mount import mount as mount_volume
 # Subpaths and images are mounted at numbered, per-container mount points on the host ("pins").
 # Subpaths use the mount's index as the number, and images use the index plus this offset.
 _IMAGE_PIN_OFFSET = 10_000
+_INIT_PIN = 2 * _IMAGE_PIN_OFFSET
 
 
 async def prepare_mounts(env: ContainersEnv, record: ContainerRecord, root: Path) -> None:
@@ -46,6 +47,11 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
     sources: dict[str, str] = {}
     for index, mount in enumerate(record.mounts):
         match mount.kind:
+            case "bind" if mount.pin_read_only:
+                pinned = await env.volumes.pins.pin_read_only(
+                    record.id, index, mount.source, is_recursive=not mount.non_recursive
+                )
+                sources[mount.destination] = str(pinned)
             case "bind":
                 sources[mount.destination] = mount.source
             case "volume":
@@ -62,9 +68,22 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
     return sources
 
 
+async def pin_init(env: ContainersEnv, record: ContainerRecord, path: str) -> str:
+    """Return the source for the init program's mount, pinned read-only under an access policy.
+
+    The program is a file of the host, so it needs the protection that `confinement.confine` gives.
+    """
+    if not path or not (record.is_confined or env.scopes.get_policy()):
+        return path
+    return str(await env.volumes.pins.pin_read_only(record.id, _INIT_PIN, path, is_recursive=False))
+
+
 async def release_mounts(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Undo the mounts of `resolve_sources`. Idempotent. Errors: Internal."""
-    if any(mount.subpath or mount.kind == "image" for mount in record.mounts):
+    """Undo the mounts of `resolve_sources` and `pin_init`. Idempotent. Errors: Internal."""
+    may_have_init = record.host_config.Init is True or env.settings.current.init
+    if may_have_init or any(
+        mount.subpath or mount.pin_read_only or mount.kind == "image" for mount in record.mounts
+    ):
         await env.volumes.pins.release(record.id)
 
 

@@ -17,7 +17,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import etc_paths
 from engine.containers.host_checks import resolve_cgroups_path
 from engine.containers.links import with_link_environment
-from engine.containers.mounts import resolve_sources
+from engine.containers.mounts import pin_init, resolve_sources
 from engine.containers.record import ContainerRecord
 from engine.containers.secret_env import read_secret_env
 from engine.containers.user_namespace import find_joined_user_namespace, get_id_maps
@@ -126,7 +126,7 @@ async def gather_spec_input(
             for mapping in host_config.Devices or []
         ],
         block_devices=await lookup_block_devices(env, record.host_config),
-        init_path=_find_init_path(env, host_config),
+        init_path=await pin_init(env, record, _find_init_path(env, host_config)),
         default_ulimits=settings.default_ulimits,
         no_new_privileges=settings.no_new_privileges,
         seccomp_profile=_load_seccomp_profile(env),

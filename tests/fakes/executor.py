@@ -10,6 +10,7 @@ from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import ExitStatus, RunningContainer
 from api.errors import NoSuchContainer, SkepError
+from api.types.assignments import Confinement
 
 
 @dataclass
@@ -63,7 +64,13 @@ class FakeExecutor:
         """Add labels to a volume."""
         self.volume_labels.setdefault(name, {}).update(labels)
 
-    async def ensure_image(self, reference: str, auth: str, owner: str = "") -> None:
+    async def ensure_image(
+        self,
+        reference: str,
+        auth: str,
+        owner: str = "",
+        confinement: Confinement = Confinement.NONE,
+    ) -> None:
         """Record the pull, and block on `pulling` if it is set."""
         self.pulls.append((reference, auth))
         if self.pulling is not None:

@@ -18,6 +18,12 @@ class FakePinnedPaths:
         self.held.setdefault(container_id, {})[number] = str(base / subpath)
         return Path("/exec/mounts") / container_id / str(number)
 
+    async def pin_read_only(
+        self, container_id: str, number: int, source: str, *, is_recursive: bool
+    ) -> Path:
+        """Record the path, and return its mount point."""
+        return await self.pin(container_id, number, Path(source), "")
+
     async def create_mount_point(self, container_id: str, number: int) -> Path:
         """Record and return an empty mount point."""
         self.held.setdefault(container_id, {})[number] = ""

@@ -12,7 +12,7 @@ from api.types.networks import IPAM, ConfigReference, IPAMConfig, NetworkCreateR
 
 _HOST_NETWORKING: Final = Entitlement.HOST_NETWORKING
 _HARMLESS_DRIVERS: Final = frozenset({"", "bridge", "overlay"})
-_SUBINTERFACE_DRIVERS: Final = frozenset({"macvlan", "ipvlan"})
+SUBINTERFACE_DRIVERS: Final = frozenset({"macvlan", "ipvlan"})
 _HARMLESS_OPTIONS: Final = frozenset(
     {
         "encrypted",
@@ -37,7 +37,7 @@ def list_network_requirements(request: NetworkCreateRequest) -> list[Requirement
 
 def list_driver_requirements(driver: str, options: Mapping[str, str]) -> list[Requirement]:
     """Return the requirements of a network's driver and its options."""
-    entitlement = _HOST_NETWORKING if driver in _SUBINTERFACE_DRIVERS else None
+    entitlement = _HOST_NETWORKING if driver in SUBINTERFACE_DRIVERS else None
     requirements = require_if(driver not in _HARMLESS_DRIVERS, f"Driver {driver}", entitlement)
     for key in sorted(options.keys() - _HARMLESS_OPTIONS):
         entitlement = _HOST_NETWORKING if key.startswith(_HOST_OPTION_PREFIXES) else None

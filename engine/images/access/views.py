@@ -64,12 +64,10 @@ def restrict_to_container(env: ImagesEnv, rights: Rights, stack: str) -> ImagesE
 
 
 def restrict_to_task(env: ImagesEnv, scopes: ScopeIndex, stack: str) -> ImagesEnv:
-    """Return the images of a stack's tasks. A stack that is in no scope has no limits."""
+    """Return the images of a stack's tasks; outside scopes, those of the whole cluster's users."""
     scope = scopes.by_stack.get(stack)
-    if scope is None:
-        return env
-    scope_names = frozenset([scope.Name])
-    home = get_home(scope_names)
+    scope_names = frozenset([scope.Name] if scope else [])
+    home = get_home(scope_names or None)
     return _apply(env, ImageAccess(rights=None, scopes=scopes, scope_names=scope_names, home=home))
 
 

@@ -14,7 +14,13 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from api.task_labels import required_task_version
-from api.types.assignments import AssignedConfig, AssignedNetwork, AssignedSecret, AssignedTask
+from api.types.assignments import (
+    AssignedConfig,
+    AssignedNetwork,
+    AssignedSecret,
+    AssignedTask,
+    Confinement,
+)
 from api.types.cluster_networks import ClusterNetwork, PortConfig
 from api.types.tasks import TaskSpec, TaskState
 from api.wire_version import VERSION
@@ -227,6 +233,7 @@ def _get_registry_auth(task: Task, view: View) -> str:
 
 
 def _to_assigned_task(task: Task, view: View) -> AssignedTask:
+    service = view.services.get(task.service_id)
     return AssignedTask(
         ID=task.id,
         ServiceID=task.service_id,
@@ -253,7 +260,8 @@ def _to_assigned_task(task: Task, view: View) -> AssignedTask:
         JobIteration=task.job_iteration,
         RegistryAuth=_get_registry_auth(task, view),
         ReloadNumber=get_reload_number(task),
-        Owner=get_owner(view.services.get(task.service_id)),
+        Owner=get_owner(service),
+        Confinement=Confinement.NONE if service is None else service.confinement,
     )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
+from api.types.assignments import Confinement
 from api.types.autoscale import ScalingDecision
 from api.types.cluster_networks import Endpoint
 from api.types.services import ServiceSpec, UpdateStatus
@@ -63,3 +64,5 @@ class Service(StoredObject, frozen=True, kw_only=True):
     """The results for the service's last images, oldest first."""
     owner: str = ""
     """Read it with `get_owner`."""
+    confinement: Confinement = Confinement.NONE
+    """Nodes apply it to the volumes and images of tasks, which managers do not know."""

@@ -36,7 +36,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Cluster: {"trust_policy": 3},
     RootCA: {"expiring_tokens": 3},
     JobRun: {"is_waiting": 2, "considered_ns": 2},
-    Service: {"image_checks": 3, "scaling_decisions": 3, "owner": 3},
+    Service: {"image_checks": 3, "scaling_decisions": 3, "owner": 3, "confinement": 3},
     Secret: {"records": 3, "last_removed_number": 3, "owner": 3},
     Config: {"records": 3, "last_removed_number": 3, "owner": 3},
     Network: {"owner": 3},

@@ -65,7 +65,8 @@ def teams(swarm: Cluster) -> Teams:
         Grant(User="vera", Role="viewer", Scope="web"),
         Grant(User="bob", Role="deployer", Scope="shop"),
     ]
-    scopes = [*policy.Scopes, AccessScope(Name="shop", Managers=True)]
+    shop = AccessScope(Name="shop", Managers=True, HostPaths=[f"{host_path}:ro"])
+    scopes = [*policy.Scopes, shop]
     apply_policy(manager, replace(policy, Scopes=scopes, Grants=[*policy.Grants, *grants]))
     alice, erin, vera, bob = (log_in(manager, name) for name in ("alice", "erin", "vera", "bob"))
     for host in swarm:
@@ -152,6 +153,31 @@ def test_symbolic_link_does_not_get_around_host_paths(swarm: Cluster, teams: Tea
     )
     assert (escape.stdout, "path escapes" in escape.stderr) == ("", True), escape.stderr
     teams.alice.docker("volume", "rm", "web-path", host=worker)
+
+
+def test_image_cannot_make_a_read_only_host_path_writable(teams: Teams) -> None:
+    """/x leads to /d until something is mounted there, and then to the volume at /a."""
+    links = "mkdir -p /d /p/q/r; ln -s /p/q/r /d/e; ln -s /d /p/a; ln -s /d/e/../../a /x"
+    teams.bob.docker("run", "--name", "links", "busybox", "sh", "-ec", links)
+    teams.bob.docker("commit", "links", "shop-links")
+    (teams.host_path / "readable").touch()
+    mounts = ("-v", "shop-a:/a", "--mount", f"type=bind,src={teams.host_path},dst=/x,readonly")
+
+    result = teams.bob.docker(
+        "run",
+        "--rm",
+        "--init",
+        *mounts,
+        "shop-links",
+        "sh",
+        "-c",
+        "ls /d; touch /d/new",
+        check=False,
+    )
+
+    assert ("readable" in result.stdout, "Read-only" in result.stderr) == (True, True), result
+    teams.bob.docker("rm", "links")
+    teams.bob.docker("volume", "rm", "shop-a")
 
 
 def test_bodies_are_judged_as_they_are_carried_out(swarm: Cluster, teams: Teams) -> None:

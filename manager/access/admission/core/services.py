@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from api import identity_labels
 from api.access.rights import AdminRequired
 from api.label_values import unquote
+from api.types.assignments import Confinement
 from api.types.container_spec import ContainerSpec
 from api.types.services import ServiceMode, ServiceSpec
 from manager.access.admission.core.fields import list_service_requirements
@@ -21,6 +22,7 @@ from manager.access.admission.core.owners import (
 from manager.access.admission.core.references import check_references
 from manager.access.admission.core.registry_auth import check_registry_auth
 from manager.access.admission.core.review import Review
+from manager.access.core.state import get_access_policy
 from manager.core.objects.owners import get_owner
 from manager.core.objects.rollout import RolloutState
 from manager.core.objects.service import Service
@@ -116,7 +118,21 @@ def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -
         ports = list_new_port_requirements(new.spec, old_spec, review.rights.get_scope(stack))
         review.require_entitlements(stack, f"service {new.spec.Name}", ports)
         check_hosts(review, stack, new.spec, old_spec)
-    store_owner(review, SERVICES, new, stack)
+    store_owner(review, SERVICES, _store_confinement(review, stack, new), stack)
+
+
+def _store_confinement(review: Review, stack: str, service: Service) -> Service:
+    """Mark a service that no scope of a policy limits. A later write never loosens the mark."""
+    if review.rights.get_scope(stack) is None:
+        confinement = service.confinement or Confinement.CLUSTER
+    elif get_access_policy(review.tx) is None:
+        confinement = Confinement.STACK
+    else:
+        return service
+    if confinement is not service.confinement:
+        service = replace(service, confinement=confinement)
+        review.tx.services.update(service)
+    return service
 
 
 def _require_entitlements(review: Review, stack: str, spec: ServiceSpec) -> None:

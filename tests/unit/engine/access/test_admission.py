@@ -5,48 +5,19 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from api.errors import PermissionDenied
 from api.types.containers import (
-    ContainerConfig,
-    ContainerCreateRequest,
-    HostConfig,
     Mount,
-    VolumeDriverConfig,
-    VolumeOptions,
 )
-from engine.access.admission import TaskAdmission
-from engine.containers.create import create
 from engine.core.runtime.mount_points import HiddenFile
-from engine.images.record import LayerRecord
-from tests.fakes.node import IMAGE, LAYER, settled
-from tests.fakes.node_api import POLICY, STACK_LABEL, NodeApi
+from tests.fakes.node import settled
+from tests.fakes.node_api import STACK_LABEL, NodeApi
+from tests.unit.engine.access.harness import BIND_OPTIONS, add_image, create_task
 
-BIND_OPTIONS = {"type": "none", "o": "bind", "device": "/etc"}
 BIND_VOLUME = {
     "Type": "volume",
     "Target": "/v",
     "VolumeOptions": {"DriverConfig": {"Options": BIND_OPTIONS}},
 }
-
-
-async def create_task(api, *mounts, owner="web", files=None):
-    request = ContainerCreateRequest(
-        Image="busybox",
-        Labels={"com.docker.swarm.task": ""},
-        HostConfig=HostConfig(Mounts=list(mounts)),
-    )
-    admission = TaskAdmission(api.env, api.env.scopes.get_index())
-    response = await create(
-        api.env, request, "", files, is_task=True, owner=owner, admission=admission
-    )
-    return response.Id
-
-
-async def add_image(api, **config):
-    image = replace(IMAGE, id="sha256:" + "b" * 64, config=ContainerConfig(Cmd=["sh"], **config))
-    await api.daemon.images.put(
-        image, [LayerRecord(LAYER, LAYER, 1000)], ["docker.io/library/odd:latest"]
-    )
 
 
 @pytest.mark.parametrize(
@@ -229,6 +200,7 @@ async def test_volume_that_another_scope_creates_meanwhile_is_refused(api):
 
     assert "'use volume' on ledger" in await refusal
     assert (api.env.store.all(), api.env.volumes.store.references("ledger")) == ([], [])
+    assert api.env.volumes.store.get("ledger").stack == "shop"
 
 
 @pytest.mark.parametrize("field", ["NetworkMode", "PidMode", "IpcMode", "VolumesFrom"])
@@ -259,39 +231,20 @@ async def test_volumes_from_a_task_leave_out_its_secrets(api):
     assert [mount.destination for mount in api.env.store.get(backup_id).mounts] == ["/data"]
 
 
-async def test_task_cannot_mount_a_volume_outside_its_scope(api):
-    await api.call("bob", "POST /volumes/create", {"Name": "ledger"})
-    await api.call("root", "POST /volumes/create", {"Name": "backups"})
+async def test_anonymous_volume_needs_the_entitlements_of_its_container(api):
+    await api.create("erin", "agent", Volumes={"/plugins": {}}, HostConfig={"Privileged": True})
+    [volume] = api.env.volumes.store.all()
+    host_config = {"Binds": [f"{volume.name}:/data"]}
 
-    for name in ("ledger", "backups"):
-        mount = Mount(Type="volume", Source=name, Target="/data")
-        with pytest.raises(PermissionDenied, match=f"'use volume' on {name}"):
-            await create_task(api, mount)
-        await create_task(api, mount, owner="unscoped")
+    assert "'privileged'" in await api.refuse_container("alice", HostConfig=host_config)
+    await api.create("erin", "backup", HostConfig=host_config)
 
 
-async def test_task_must_repeat_the_bind_options_of_an_existing_volume(api):
-    await api.call("erin", "POST /volumes/create", {"Name": "web_etc", "DriverOpts": BIND_OPTIONS})
-    mount = Mount(Type="volume", Source="web_etc", Target="/data")
-    options = VolumeOptions(DriverConfig=VolumeDriverConfig(Options=BIND_OPTIONS))
+async def test_init_program_and_read_only_host_paths_are_pinned_while_a_container_runs(api):
+    host_config = {"Init": True, "Binds": ["/etc/ssl/certs:/certs:ro", "/srv/web:/www:ro"]}
+    container_id = await api.run("alice", "app", HostConfig=host_config)
+    pins = api.env.volumes.pins.held
 
-    with pytest.raises(PermissionDenied, match="host-paths"):
-        await create_task(api, mount)
-    await create_task(api, replace(mount, VolumeOptions=options))
-
-
-async def test_task_outside_scopes_repeats_options_if_a_deployer_may_have_written_it(api):
-    await api.call("root", "POST /volumes/create", {"Name": "etc", "DriverOpts": BIND_OPTIONS})
-    mount = Mount(Type="volume", Source="etc", Target="/data")
-
-    with pytest.raises(PermissionDenied, match="host-paths"):
-        await create_task(api, mount, owner="")
-    grants = [grant for grant in POLICY.Grants if grant.Scope != "*"]
-    api.source.policy = replace(POLICY, Grants=grants)
-    await create_task(api, mount, owner="")
-
-
-async def test_task_without_networks_gets_the_bridge_of_its_scope(api):
-    record = api.env.store.get(await create_task(api, owner="blog"))
-
-    assert (record.stack, list(record.requested_endpoints)) == ("blog", ["web.bridge"])
+    assert set(pins[container_id].values()) == {"/etc/ssl/certs", api.env.files.find_init_binary()}
+    await api.call("alice", "DELETE /containers/app?force=1")
+    assert pins == {}

@@ -2,13 +2,19 @@
 
 import pytest
 
-from api.access.principal import SYSTEM
+from api.access.grants import NO_POLICY, GrantIndex
+from api.access.principal import STACK_SCOPE_PREFIX, SYSTEM
 from api.access.redaction import HIDDEN
+from api.access.table import find_operation
+from api.types.assignments import Confinement
 from api.types.stacks import NAMESPACE_LABEL
+from manager.access.store import restrict_env
 from manager.claims.operations import release_claim
+from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.revisions import roll_back_to_revision
 from manager.cluster.services.rollout import control_rollout, retry_rollout
+from manager.core.objects.access import ACCESS_SETTINGS_ID
 from manager.core.rollout.machine import RolloutCommand
 from tests.unit.manager.access.admission.harness import (
     CANARY,
@@ -36,6 +42,26 @@ def test_new_service_gets_an_owner(teams, name, label, owner):
         teams.create("alice", name, labels({NAMESPACE_LABEL: label} if label else {})).owner
         == owner
     )
+
+
+def test_service_outside_scopes_is_confined_once_a_restricted_user_writes_it(teams):
+    assert teams.create("alice", "shop_web").confinement is Confinement.NONE
+    assert teams.create("root", "tool").confinement is Confinement.NONE
+    teams.change("carol", "tool", V2)
+    teams.change("root", "tool", replicas(2))
+    assert teams.find("tool").confinement is Confinement.CLUSTER
+
+
+def test_service_of_a_limited_socket_is_confined_without_a_policy(teams):
+    teams.call(teams.env.store.update(lambda tx: tx.access_settings.remove(ACCESS_SETTINGS_ID)))
+    scope = f"{STACK_SCOPE_PREFIX}shop"
+    rights = GrantIndex(NO_POLICY).get_service_rights("service:ci", "deployer", scope)
+    env = restrict_env(teams.env, rights, find_operation("POST", "/services/create")[0])
+
+    teams.call(create_service(env, teams.build("shop_web"), ""))
+
+    service = teams.find("shop_web")
+    assert (service.owner, service.confinement) == ("shop", Confinement.STACK)
 
 
 @pytest.mark.parametrize("name", ["blog_web", "Blog-web", "shop_admin_web", "infra_db"])

@@ -1,0 +1,124 @@
+"""Admit the container of a task. Managers have judged all but the node's volumes and images."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.access.fields.mounts import list_target_requirements
+from api.access.fields.references import check_reference
+from api.access.scopes import ScopeIndex, build_implied_scope
+from api.errors import NoSuchImage, PermissionDenied
+from api.references import parse_normalized
+from api.types.assignments import Confinement
+from engine.access.holdings import (
+    list_anonymous_volume_users,
+    list_holdings,
+    list_stored_volume_requirements,
+)
+from engine.containers.confinement import confine
+from engine.containers.env import ContainersEnv
+from engine.containers.record import ContainerRecord
+from engine.core.owners import STACK_LABELS
+from engine.core.runtime.mount_points import MountRecord, clean_path
+from engine.images.access.views import restrict_to_task
+from engine.images.env import ImagesEnv
+
+_ROLES_WITHIN_DEPLOYER: Final = frozenset({"viewer", "operator", "deployer"})
+
+
+def create_admission(
+    env: ContainersEnv, stack: str, confinement: Confinement
+) -> TaskAdmission | None:
+    """Return the admission of a stack's task; None if only administrators can have written it."""
+    scopes = env.scopes.get_index() or ScopeIndex(())
+    if stack not in scopes.by_stack and confinement is Confinement.STACK:
+        scopes = ScopeIndex([build_implied_scope(stack)])
+    return TaskAdmission(env, scopes) if confinement or stack in scopes.by_stack else None
+
+
+@dataclass(frozen=True, slots=True)
+class TaskAdmission:
+    """The `Admission` of a task that a restricted user may have written."""
+
+    env: ContainersEnv
+    scopes: ScopeIndex
+
+    def select_images(self, stack: str) -> ImagesEnv:
+        """Return the shared images, and those of the stack's scope."""
+        return restrict_to_task(self.env.images, self.scopes, stack)
+
+    def adjust(self, record: ContainerRecord) -> ContainerRecord:
+        """Confine the task, and drop labels that name another stack."""
+        labels = {
+            key: value
+            for key, value in (record.config.Labels or {}).items()
+            if key not in STACK_LABELS or value == record.stack
+        }
+        record = replace(record, config=replace(record.config, Labels=labels))
+        scope = self.scopes.by_stack.get(record.stack)
+        return record if scope is None else confine(self.env, record, scope)
+
+    def check(self, record: ContainerRecord) -> None:
+        """Check the task's volumes and images. Errors: PermissionDenied."""
+        targets = {clean_path(mount.Target) for mount in record.host_config.Mounts or ()}
+        for mount in record.mounts:
+            if mount.anonymous and mount.destination not in targets:
+                _check_image_volume(mount)
+            self._check_volume(record, mount)
+        if privilege := self._find_privilege(record):
+            images = {mount.source: mount.image_id for mount in record.mounts if mount.image_id}
+            for ref, image_id in (images | {record.image_ref: record.image_id}).items():
+                if self._is_local_tag(record.stack, ref, image_id):
+                    raise PermissionDenied(
+                        f"any deployer can move the local tag {ref}, so a task with {privilege} "
+                        "cannot use it: push the image to a registry, or name it by its id"
+                    )
+
+    def _check_volume(self, record: ContainerRecord, mount: MountRecord) -> None:
+        volume = self.env.volumes.store.find(mount.volume)
+        if volume is None:
+            return
+        check_reference(self.scopes, record.stack, "volume", volume.name, volume.stack)
+        scope = self.scopes.by_stack.get(record.stack)
+        is_unchecked = volume.options != mount.volume_options
+        if is_unchecked and list_stored_volume_requirements(volume, scope):
+            raise PermissionDenied(
+                f"the volume {volume.name} has options that need the entitlement 'host-paths': "
+                "repeat them in the service's mount, so that the managers can check them"
+            )
+        if any(map(self._find_privilege, list_anonymous_volume_users(self.env, volume, record))):
+            raise PermissionDenied(
+                f"the anonymous volume {volume.name} belongs to a container with entitlements: "
+                "use a named volume to share files with it"
+            )
+
+    def _find_privilege(self, record: ContainerRecord) -> str:
+        """Return a field of a container that a plain deployer of its scope may not set, or ""."""
+        scope = self.scopes.by_stack.get(record.stack)
+        own_scopes = {"", scope.Name if scope else ""}
+        for holding in list_holdings(self.env, record, scope):
+            grant = holding.socket
+            if not (grant and grant.Role in _ROLES_WITHIN_DEPLOYER and grant.Scope in own_scopes):
+                return holding.field
+        return ""
+
+    def _is_local_tag(self, stack: str, ref: str, image_id: str) -> bool:
+        """Return whether a name is the scope's own, and its repository never had the image."""
+        with suppress(NoSuchImage):
+            if self.env.images.store.resolve(ref).id == image_id:
+                return False
+        reference = parse_normalized(ref)
+        names = self.select_images(stack).store.references(image_id)
+        return not (reference.digest or any(n.startswith(f"{reference.name}@") for n in names))
+
+
+def _check_image_volume(mount: MountRecord) -> None:
+    for requirement in list_target_requirements(mount.destination, "the image's volume"):
+        raise PermissionDenied(
+            f"{requirement.field} needs the entitlement '{requirement.entitlement}': "
+            "repeat it in the service's mounts, so that the managers can check it"
+        )
