@@ -27,6 +27,7 @@ from manager.core.objects.owners import get_owner
 from manager.core.objects.rollout import RolloutState
 from manager.core.objects.service import Service
 from manager.core.rollout.changes import stable_service
+from manager.core.service_spec import with_defaults
 from manager.core.specs_in_use import may_roll_back
 from manager.core.store.tables import ROLLOUTS, SERVICES
 
@@ -91,8 +92,11 @@ def _is_control(old: Service, new: Service) -> bool:
 
 
 def only_scales_or_restarts(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Return whether two specs differ at most in their counts and their forced updates."""
-    return _without_controls(old) == _without_controls(new)
+    """Return whether two specs differ at most in their counts and their forced updates.
+
+    Clients such as docker-py read the spec with its defaults, and send these back.
+    """
+    return _without_controls(new) in map(_without_controls, (old, with_defaults(old)))
 
 
 def _without_controls(spec: ServiceSpec) -> ServiceSpec:
@@ -156,5 +160,5 @@ def _check_audience(review: Review, stack: str, service: Service) -> None:
         raise AdminRequired(
             review.rights.user,
             f"the audience {audience} of service {service.spec.Name} (its tasks could read any "
-            "path, and the scope's VaultPaths do not include *)",
+            "path, and the scope's vault-paths do not include *)",
         )

@@ -1,5 +1,6 @@
 """Owners of services, the rights for each kind of change, and stored registry credentials."""
 
+import msgspec
 import pytest
 
 from api.access.grants import NO_POLICY, GrantIndex
@@ -16,6 +17,7 @@ from manager.cluster.services.revisions import roll_back_to_revision
 from manager.cluster.services.rollout import control_rollout, retry_rollout
 from manager.core.objects.access import ACCESS_SETTINGS_ID
 from manager.core.rollout.machine import RolloutCommand
+from manager.core.service_spec import with_defaults
 from tests.unit.manager.access.admission.harness import (
     CANARY,
     IN_SHOP,
@@ -107,6 +109,12 @@ def test_operator_restarts_a_service_although_the_client_sorts_mounts_and_ulimit
     teams.create("erin", "shop_web", *reversed(parts))
     teams.change("olga", "shop_web", *parts, task(ForceUpdate=1), is_whole=True)
     assert teams.find("shop_web").spec.TaskTemplate.ForceUpdate == 1
+
+
+def test_operator_scales_a_service_that_the_client_has_read_with_defaults(teams):
+    spec = msgspec.to_builtins(with_defaults(teams.create("erin", "shop_web").spec))
+    teams.change("olga", "shop_web", spec, replicas(3), is_whole=True)
+    assert teams.find("shop_web").spec.Mode.Replicated.Replicas == 3
 
 
 def test_change_needs_the_entitlements_that_the_service_holds(teams):
