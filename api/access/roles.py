@@ -32,7 +32,11 @@ BUILT_IN_ROLES: Final = (
 
 
 def expand_role(role: AccessRole) -> frozenset[Right]:
-    """Return a role's rights. `update` includes `control`, since an update can scale or restart."""
+    """Return a role's rights, with those that they include.
+
+    An update can scale or restart. An exec can read files, and `docker cp` reads a directory's
+    status before it copies into it.
+    """
     rights = {
         right
         for rule in role.Rules
@@ -40,4 +44,6 @@ def expand_role(role: AccessRole) -> frozenset[Right]:
             VERBS if ALL in rule.Verbs else rule.Verbs, KINDS if ALL in rule.Kinds else rule.Kinds
         )
     }
+    if ("exec", "container") in rights:
+        rights.add(("export", "container"))
     return frozenset(rights | {("control", kind) for verb, kind in rights if verb == "update"})
