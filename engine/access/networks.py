@@ -20,6 +20,7 @@ from engine.networks.record import NetworkRecord
 
 # Skep creates these on demand, and would adopt a user's network with such a name.
 _SYSTEM_NAMES: Final = frozenset({GWBRIDGE, "ingress"})
+_ID_LENGTH: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +36,10 @@ class NetworkGuard:
         if name in _SYSTEM_NAMES:
             raise AdminRequired(rights.user, f"the network name {name}")
         stack = choose_new_owner(rights, "network", name, request.Labels or {})
-        check_not_an_id("network", name)
+        # Testcontainers names networks by 12 random hex digits, which begin no id.
+        ids = (record.id for record in self.env.networks.store.all())
+        if len(name) == _ID_LENGTH or any(network_id.startswith(name) for network_id in ids):
+            check_not_an_id("network", name)
         check_unlisted(rights.scopes, "network", name)
         rights.require_entitlements(stack, list_network_requirements(request))
         return stack

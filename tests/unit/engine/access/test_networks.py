@@ -45,6 +45,16 @@ async def test_network_is_refused(api, fields, reason):
     assert reason in await api.refuse("alice", CREATE, {"Name": "front", **fields})
 
 
+async def test_name_of_hex_digits_is_refused_only_if_it_could_hide_an_id(api):
+    await create_networks(api)
+    network_id = api.env.networks.store.get("billing").id
+
+    await api.call("alice", CREATE, {"Name": "baf5e9049f15"})
+
+    for name in (network_id[:12], "f" * 64):
+        assert "looks like an id" in await api.refuse("alice", CREATE, {"Name": name})
+
+
 async def test_scope_sees_its_own_listed_and_predefined_networks(api):
     await create_networks(api)
 
