@@ -10,6 +10,7 @@ import argparse
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from api.access.roles import BUILT_IN_ROLES, KINDS, VERBS
 from api.errors import SkepError
 from client.command_line import CommandParser, find_command
 from client.command_table import Entry, list_children, load_command
@@ -32,6 +33,14 @@ _LISTINGS = {
     "CONFIG": ("/configs", ("Spec", "Name")),
     "NODE": ("/nodes", ("Description", "Hostname")),
     "STACK": ("/services", ("Spec", "Labels", "com.docker.stack.namespace")),
+    "USER": ("/cluster/access/users", ("Name",)),
+    "SCOPE": ("/cluster/access/scopes", ("Name",)),
+}
+_WORDS: Mapping[str, Sequence[str]] = {
+    "FORMAT": ("json", "table"),
+    "VERB": VERBS,
+    "KIND": KINDS,
+    "ROLE": [role.Name for role in BUILT_IN_ROLES],
 }
 
 
@@ -114,7 +123,7 @@ def _list_values(metavar: str, words: Sequence[str]) -> Candidates:
     elif metavar in _LISTINGS:
         names = _fetch_names(args, *_LISTINGS[metavar])
     else:
-        names = ["json", "table"] if metavar == "FORMAT" else []
+        names = list(_WORDS.get(metavar, ()))
     return dict.fromkeys(names, "")
 
 

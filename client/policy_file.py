@@ -25,6 +25,8 @@ from client.compose.files import STDIN, Files
 T = TypeVar("T", bound=msgspec.Struct)
 
 _FILE_SUFFIX: Final = "file"
+_EXTENSION_PREFIX: Final = "x-"
+"""As in a compose file, such top-level keys only hold anchors."""
 _PEM_LABELS: Final = {
     "PublicKey": "PUBLIC KEY",
     "CA": "CERTIFICATE",
@@ -96,6 +98,8 @@ class _PolicyReader:
         }
         values: dict[str, Any] = {}
         for key, (line, value) in self._read_mapping(node, parent).items():
+            if not parent and key.startswith(_EXTENSION_PREFIX):
+                continue
             folded = re.sub("[-_]", "", key).lower()
             if (field := fields.get(folded)) is None:
                 raise self._error(line, key, _describe_unknown_key(key, kind))

@@ -20,6 +20,7 @@ class AccessChange(Struct, frozen=True, kw_only=True):
 class ScopeStatus(Struct, frozen=True, kw_only=True):
     """A scope, and the use that counts against its quota."""
 
+    Name: str
     Scope: AccessScope
     Tasks: int
     NanoCPUs: int

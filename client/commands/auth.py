@@ -6,6 +6,7 @@ import argparse
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
+from api.types.access import Entitlement
 from api.types.access_status import AccessDecision, WhoAmI
 from client.command import Command
 from client.commands.access import GRANT_HEADINGS, format_grant
@@ -67,6 +68,7 @@ def _add_can_i_arguments(parser: argparse.ArgumentParser) -> None:
         "--entitlement",
         action="append",
         default=[],
+        choices=[entitlement.value for entitlement in Entitlement],
         metavar="NAME",
         help="also ask for an entitlement (repeatable)",
     )
@@ -109,7 +111,8 @@ WHOAMI = Command(
     run=_whoami,
 )
 CAN_I = Command(
-    description="Tell whether you have a right. Exit with 1 if not.",
+    description="Tell whether you have a right. Exit with 1 if not. The limits of a scope, such as "
+    "its quota and its nodes, can still refuse a request.",
     examples=(
         "skep auth can-i exec container --stack shop",
         "skep auth can-i create service --entitlement host-paths --as alice",

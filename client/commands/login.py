@@ -206,7 +206,7 @@ def _find_login(args: argparse.Namespace, advice: str) -> tuple[LoginContext, Lo
 
 
 def _parse_address(address: str) -> Endpoint:
-    endpoint = parse_endpoint(address, default_port=_TLS_PORT)
+    endpoint = parse_endpoint(address.removeprefix("https://").rstrip("/"), default_port=_TLS_PORT)
     if endpoint.scheme != "tcp":
         raise UsageError("a login needs a TLS port: over a socket or ssh, you are your Unix user")
     return endpoint

@@ -72,7 +72,11 @@ def list_scopes(env: ClusterEnv) -> list[ScopeStatus]:
     )
     return [
         ScopeStatus(
-            Scope=scope, Tasks=use.tasks, NanoCPUs=use.nano_cpus, MemoryBytes=use.memory_bytes
+            Name=scope.Name,
+            Scope=scope,
+            Tasks=use.tasks,
+            NanoCPUs=use.nano_cpus,
+            MemoryBytes=use.memory_bytes,
         )
         for scope, use in usages
     ]

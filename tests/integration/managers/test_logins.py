@@ -148,7 +148,9 @@ def test_foreign_context_is_replaced_only_by_force(site: Site) -> None:
 
 
 def test_failed_login_says_why_and_leaves_no_context(site: Site, docker_config: Path) -> None:
-    unverified = skep("login", site.address, "--token-stdin", exit_code=1)
+    unverified = skep(
+        "login", f"https://{site.address.removeprefix('tcp://')}/", "--token-stdin", exit_code=1
+    )
     malformed = skep(*site.login, "--token-stdin", token="hunter2", exit_code=1)
     unknown = skep(*site.login, "--token-stdin", token="skep_0", exit_code=1)
 

@@ -29,6 +29,7 @@ def _cluster(scripted_daemon: ScriptedDaemon) -> None:
         {"Spec": {"Name": "frontend", "Labels": {}}},
         {"Spec": {"Name": "db", "Labels": None}},
     ]
+    scripted_daemon.responses["/cluster/access/scopes"] = [{"Name": "shop"}]
 
 
 @pytest.fixture
@@ -57,6 +58,9 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("rollout ls --tlskey ", ":0"),
         ("completion ", "bash zsh fish :4"),
         ("cluster backup ", ":0"),
+        ("auth can-i exec con", "config container :4"),
+        ("grant add dep", "deployer :4"),
+        ("grant add viewer --scope ", "shop :4"),
         ("nonsense ", ":4"),
     ],
 )

@@ -41,12 +41,13 @@ def read(tmp_path):
     [
         TEXT,
         f"---\n{TEXT}---\n",
+        "x-mode: &mode warn\n" + TEXT.replace("Warn", "*mode"),
         TEXT.replace("\n", "\r\n").encode("utf-8-sig"),
         TEXT.encode("utf-16"),
         msgspec.json.encode(POLICY),
         msgspec.json.format(msgspec.json.encode(POLICY), indent=1).replace(b"\n ", b"\n\t"),
     ],
-    ids=["yaml", "separators", "windows", "utf-16", "json", "json with tabs"],
+    ids=["yaml", "separators", "anchor", "windows", "utf-16", "json", "json with tabs"],
 )
 def test_spellings_give_one_policy(read, content):
     assert read(content) == POLICY
