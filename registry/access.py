@@ -32,7 +32,7 @@ async def check_registry(domain: str, rights: Rights | None, scopes: Sequence[Ac
     if rights is not None and any(rights.is_entitled(entitlement, stack) for stack in stacks):
         return
     if await _is_local(domain):
-        reason = f"the registry {domain} has a local address, and is not in the scope's Images"
+        reason = f"the registry {domain} has a local address, and is not in the scope's images"
         raise PermissionDenied(
             reason
             if rights is None

@@ -59,7 +59,8 @@ class ContainerGuard:
         scope = self.rights.get_scope(stack)
         if scope is not None and not self.env.scopes.may_run(scope.Name):
             raise PermissionDenied(
-                f"the Nodes and Managers of the scope {scope.Name} allow no {kinds} on this node"
+                f"the keys 'nodes' and 'managers' of the scope {scope.Name} allow no {kinds} on "
+                "this node: connect to a node that `skep scope ls` allows"
             )
 
     def check_entry(self, container_id: str) -> None:
@@ -163,7 +164,7 @@ class ContainerGuard:
         """Require `no-limits` in a scope with a quota, since managers count only its tasks."""
         scope = self.rights.get_scope(stack)
         if scope is not None and scope.Quota not in (None, Quota()):
-            field = f"{purpose} in a scope with a Quota"
+            field = f"{purpose} in a scope with a quota"
             self.rights.require_entitlements(stack, [Requirement(field, Entitlement.NO_LIMITS)])
 
 

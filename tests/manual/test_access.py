@@ -135,7 +135,7 @@ def test_team_sees_nothing_of_the_other(laptops):
                 "secret not found: blog_password",
                 "lacks the entitlement 'host-paths'",
                 "lacks the entitlement 'host-networking'",
-                "would use 100 tasks, but its Quota.Tasks allows 20",
+                "would use 100 tasks, but its quota allows 20",
                 "lacks the role admin",
             ]
         )

@@ -1,4 +1,4 @@
-"""The example of docs/kubernetes.md that needs no Kubernetes."""
+"""The examples of docs/kubernetes.md that need no Kubernetes."""
 
 from __future__ import annotations
 
@@ -16,6 +16,13 @@ from tests.manual.pages import example
 pytestmark = needs_hosts
 
 _CURL = "curl -sf --cacert ca.pem --cert client.pem --key client-key.pem https://127.0.0.1:2376"
+_SHARE = """
+export DOCKER_HOST=tcp://127.0.0.1:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=.
+cp client.pem cert.pem; cp client-key.pem key.pem
+skep access apply access.yaml
+skep auth whoami
+skep audit --format '{{.User}} {{.Operation}}'
+"""
 
 
 def test_three_managers_run_without_an_engine(tmp_path) -> None:
@@ -45,5 +52,11 @@ def test_three_managers_run_without_an_engine(tmp_path) -> None:
             "three managers",
             60,
         )
+
+        policy = example("kubernetes.md", "policy", {"skep-client": "client"})
+        (shell.home(hosts[1]) / "access.yaml").write_text(policy)
+        output = shell.run(hosts[1], _SHARE)
+        assert "cert:client AccessPolicyApply" in output
+        assert "all, as an administrator" in output
     for process in processes:
         process.communicate()

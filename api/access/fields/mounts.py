@@ -72,7 +72,7 @@ def list_bind_requirements(
         path == PurePosixPath(source) and (is_writable or is_read_only)
         for path, is_writable in map(_parse_host_path, scope.HostPaths if scope else ())
     )
-    field = f"{field} (the scope's HostPaths do not allow this mount of {source})"
+    field = f"{field} (the scope's host-paths do not allow this mount of {source})"
     return require_if(not is_allowed, field, Entitlement.HOST_PATHS)
 
 
@@ -123,6 +123,8 @@ def check_host_paths(scopes: Sequence[AccessScope]) -> None:
     for path, _ in paths:
         if not path.is_absolute() or ".." in path.parts:
             raise InvalidArgument(f"the host path {path} must be absolute, and must not contain ..")
+        if "*" in str(path):
+            raise InvalidArgument(f"the host path {path} is a pattern: list each path exactly")
         if parents := writable_paths.intersection(path.parents):
             raise InvalidArgument(
                 f"the host path {path} is below the writable host path {min(parents)}, so a "

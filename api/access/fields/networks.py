@@ -63,7 +63,7 @@ def list_port_requirements(
     ranges = map(parse_port_range, scope.Ports if scope else ())
     is_allowed = first == 0 or any(low <= first and last <= high for low, high in ranges)
     ports = str(first) if first == last else f"{first}-{last}"
-    field = f"{field} (the scope's Ports do not include {ports})"
+    field = f"{field} (the scope's ports do not include {ports})"
     return require_if(not is_allowed, field, _HOST_NETWORKING)
 
 

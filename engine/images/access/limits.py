@@ -69,7 +69,7 @@ class ImageAccess:
             raise PermissionDenied(
                 f"{self.rights.user} lacks the entitlement '{Entitlement.ALL_IMAGES}', which "
                 f"the image name {reference.familiar_name} needs: begin the name with a stack of "
-                "the scope, or have it added to the scope's Images"
+                "the scope, or have it added to the scope's images"
             )
 
     async def check_registry(self, domain: str, insecure_registries: Collection[str]) -> None:

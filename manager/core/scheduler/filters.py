@@ -134,7 +134,7 @@ class ScopeFilter(Filter):
     """The access policy allows the node for the scope of the task's service."""
 
     is_static = True
-    reason = "the scope's Nodes and Managers exclude {nodes}"
+    reason = "the scope's keys 'nodes' and 'managers' exclude {nodes}"
 
     def __init__(self, requirements: Requirements) -> None:
         constraints = requirements.scope_constraints

@@ -60,7 +60,7 @@ def test_manual_example_runs_on_workers_within_the_quota(swarm: Cluster, alice: 
     olga = log_in(swarm[0], "olga")
     olga.run(*update, "--force")
     olga.docker("service", "scale", "--detach", "web-shop=1")
-    assert "Quota.Tasks allows 6" in refusal(olga, *update, "--replicas=7")
+    assert "quota allows 6" in refusal(olga, *update, "--replicas=7")
     assert "'update service'" in refusal(olga, *update, "--env-add=A=1")
 
 
@@ -68,7 +68,7 @@ def test_task_that_only_a_manager_could_run_says_why(alice: UserClient) -> None:
     alice.docker(*CREATE, "--name=web-pinned", "--constraint=node.role==manager", "busybox", "true")
     wait_until(
         lambda: (
-            "the scope's Nodes and Managers exclude 1 node"
+            "the scope's keys 'nodes' and 'managers' exclude 1 node"
             in alice.docker("service", "ps", "--no-trunc", "web-pinned").stdout
         ),
         "the scheduler's reason",

@@ -10,11 +10,11 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 
 from api.types.access import AccessPolicy, AccessScope, Grant
+from client.policy_file import read_policy_file
 from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.cluster.access import (
     TLS_PORT,
@@ -60,7 +60,8 @@ def teams(swarm: Cluster) -> Teams:
     host_path = manager.root / "srv"
     host_path.mkdir()
     text = example("entitlements.md", "policy", {"/srv/web": str(host_path)})
-    policy = msgspec.yaml.decode(text, type=AccessPolicy)
+    (manager.root / "access.yaml").write_text(text)
+    policy = read_policy_file(str(manager.root / "access.yaml"), AccessPolicy)
     grants = [
         Grant(User="vera", Role="viewer", Scope="web"),
         Grant(User="bob", Role="deployer", Scope="shop"),
@@ -99,7 +100,7 @@ def test_manual_example_runs_on_a_worker_but_not_on_a_manager(swarm: Cluster, te
     script = example("entitlements.md", "containers", {"/srv/web": str(teams.host_path)})
 
     assert "/data/ready" in teams.alice.run("sh", "-ec", script, host=swarm[1]).stdout
-    assert "Nodes and Managers" in refuse(teams.alice, "run", "busybox", "true")
+    assert "'nodes' and 'managers'" in refuse(teams.alice, "run", "busybox", "true")
 
 
 @needs_plugins

@@ -35,7 +35,7 @@ def check_scope_limits(scope: AccessScope) -> None:
     """Reject an invalid quota, constraint, host, port or Vault path. Errors: InvalidArgument."""
     try:
         parse_quota(scope)
-        parse_constraints(scope.Nodes)
+        _check_constraints(scope)
         _parse_hosts(scope)
     except InvalidSpec as error:
         reason = error.reason.removeprefix(f"label {HOST}: ")
@@ -51,6 +51,16 @@ def check_scope_limits(scope: AccessScope) -> None:
             raise InvalidArgument(
                 f"scope {scope.Name}: {text[:100]!r} is not a Vault path such as secret/data/shop/*"
             )
+
+
+def _check_constraints(scope: AccessScope) -> None:
+    for text in scope.Nodes:
+        try:
+            parse_constraints([text])
+        except InvalidSpec as error:
+            raise InvalidSpec(
+                f"{text[:100]!r} is not a constraint such as node.labels.team==shop: {error.reason}"
+            ) from None
 
 
 def list_new_port_requirements(
@@ -82,7 +92,7 @@ def list_vault_requirements(path: str, scope: AccessScope | None) -> list[Requir
         fixed.startswith(pattern[:-1]) if pattern.endswith("*") else path == fixed == pattern
         for pattern in scope.VaultPaths
     )
-    return require_if(not is_allowed, f"the path {path} (outside the scope's VaultPaths)", None)
+    return require_if(not is_allowed, f"the path {path} (outside the scope's vault-paths)", None)
 
 
 def check_hosts(review: Review, stack: str, spec: ServiceSpec, old: ServiceSpec | None) -> None:
@@ -95,18 +105,18 @@ def check_hosts(review: Review, stack: str, spec: ServiceSpec, old: ServiceSpec 
         entry = _find_entry(rights.scopes, scope, name, path)
         subject = f"the host {name}{path} of service {spec.Name}"
         if entry is None:
-            raise PermissionDenied(f"the Hosts of the scope {scope.Name} do not allow {subject}")
+            raise PermissionDenied(f"the hosts of the scope {scope.Name} do not allow {subject}")
         # A wildcard does not reach a name that is in use: a longer path would take its requests.
         sharers = review.tx.services.by(host=name) if entry.name != name else ()
         owners = (get_owner(other) for other in sharers if other.spec.Name != spec.Name)
         if any(rights.get_scope(owner) is not scope for owner in owners):
             raise PermissionDenied(
-                f"{subject} is in use outside the scope {scope.Name}, whose Hosts do not name it"
+                f"{subject} is in use outside the scope {scope.Name}, whose hosts do not name it"
             )
     for name in sorted(_list_own_certificates(spec) - _list_own_certificates(old)):
         if _find_entry(rights.scopes, scope, name, "") is None:
             raise PermissionDenied(
-                f"the certificate of service {spec.Name} would serve all of {name}, but the Hosts "
+                f"the certificate of service {spec.Name} would serve all of {name}, but the hosts "
                 f"of the scope {scope.Name} allow only a part: use the certificate acme"
             )
 

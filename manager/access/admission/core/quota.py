@@ -64,12 +64,17 @@ def parse_quota(scope: AccessScope) -> QuotaLimits:
     """Return a scope's quota. Errors: InvalidSpec."""
     quota = scope.Quota or Quota()
     memory_bytes = None if quota.Memory is None else parse_size(quota.Memory)
-    if quota.Memory is not None and (memory_bytes is None or memory_bytes < 0):
+    if quota.Memory is not None and (memory_bytes is None or not _is_plausible(memory_bytes)):
         raise InvalidSpec(f"the memory quota {quota.Memory[:100]!r} is not a size such as 8g")
     if (quota.Tasks or 0) < 0 or not 0 <= (quota.CPUs or 0) <= _MAX_CPUS:
         raise InvalidSpec(f"a quota must not be negative, or above {_MAX_CPUS} CPUs")
     nano_cpus = None if quota.CPUs is None else round(quota.CPUs * _NANO)
     return QuotaLimits(quota.Tasks, nano_cpus, memory_bytes)
+
+
+def _is_plausible(memory_bytes: int) -> bool:
+    """Return False for a negative size, and for a number such as 16 that lacks its unit."""
+    return memory_bytes == 0 or memory_bytes >= 1 << 20
 
 
 def compute_scope_usage(state: View | Transaction, scope: AccessScope) -> Usage:
@@ -109,10 +114,10 @@ def check_quotas(review: Review) -> None:
 
 def iter_excesses(usage: Usage, limits: QuotaLimits) -> Iterator[str]:
     """Describe each amount that is above its limit."""
-    units = (("tasks", "Tasks", 1), ("CPUs", "CPUs", _NANO), ("MiB of memory", "Memory", 1 << 20))
-    for used, limit, (unit, key, scale) in zip(usage, limits, units, strict=False):
+    units = (("tasks", 1), ("CPUs", _NANO), ("MiB of memory", 1 << 20))
+    for used, limit, (unit, scale) in zip(usage, limits, units, strict=False):
         if limit is not None and used > limit:
-            yield f"{used / scale:.10g} {unit}, but its Quota.{key} allows {limit / scale:.10g}"
+            yield f"{used / scale:.10g} {unit}, but its quota allows {limit / scale:.10g}"
 
 
 def iter_missing_limits(scope: AccessScope, spec: ServiceSpec) -> Iterator[str]:
@@ -128,14 +133,14 @@ def _check_has_limits(scope: AccessScope, name: str, before: Usage, after: Usage
     limits = parse_quota(scope)
     lacks_cpus = after.tasks_without_cpu_limit > before.tasks_without_cpu_limit
     lacks_memory = after.tasks_without_memory_limit > before.tasks_without_memory_limit
-    for is_lacking, limit, key, option in (
+    for is_lacking, limit, noun, option in (
         (lacks_cpus, limits.nano_cpus, "CPUs", "cpu"),
-        (lacks_memory, limits.memory_bytes, "Memory", "memory"),
+        (lacks_memory, limits.memory_bytes, "memory", "memory"),
     ):
         if is_lacking and limit is not None:
             raise PermissionDenied(
-                f"the scope {scope.Name} has a Quota.{key}, so service {name} needs a limit: set "
-                f"--limit-{option}, or deploy.resources.limits in a stack file"
+                f"the scope {scope.Name} has a quota of {noun}, so service {name} needs a limit: "
+                f"set --limit-{option}, or deploy.resources.limits in a stack file"
             )
 
 

@@ -68,8 +68,8 @@ def _has_node(state: View | Transaction, scope: AccessScope, service: Service) -
 
 def _describe_lack_of_nodes(scope: AccessScope) -> str:
     return (
-        f"has no node for new tasks: the Nodes and Managers of the scope {scope.Name} allow none "
-        "that meets its constraints"
+        f"has no node for new tasks: the keys 'nodes' and 'managers' of the scope {scope.Name} "
+        "allow none that meets its constraints"
     )
 
 
@@ -81,4 +81,4 @@ def _iter_violations(
     for requirement in list_new_port_requirements(service.spec, None, scope):
         yield f"has {requirement.field}"
     for host in iter_foreign_hosts(scopes, scope, service.spec):
-        yield f"serves {host}, which the Hosts of the scope {scope.Name} do not allow"
+        yield f"serves {host}, which the hosts of the scope {scope.Name} do not allow"

@@ -117,14 +117,14 @@ async def test_update_and_rename_are_checked(api):
 async def test_scope_with_a_quota_has_no_standalone_containers(api):
     await api.create("root", "job", Labels={STACK_LABEL: "batch"})
 
-    assert "Quota" in await api.refuse_container("quinn")
+    assert "quota" in await api.refuse_container("quinn")
     for verb in ("start", "restart", "update"):
-        assert "Quota" in await api.refuse("quinn", f"POST /containers/job/{verb}")
+        assert "quota" in await api.refuse("quinn", f"POST /containers/job/{verb}")
 
 
 async def test_containers_run_only_on_the_scopes_nodes(api):
     await api.create("alice", "app")
     api.source.excluded_scopes.add("web")
 
-    assert "Nodes and Managers" in await api.refuse_container("erin")
-    assert "Nodes and Managers" in await api.refuse("erin", "POST /containers/app/start")
+    assert "'nodes' and 'managers'" in await api.refuse_container("erin")
+    assert "'nodes' and 'managers'" in await api.refuse("erin", "POST /containers/app/start")

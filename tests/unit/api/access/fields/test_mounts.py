@@ -76,5 +76,10 @@ def test_host_path_that_could_become_a_symbolic_link_is_invalid(path):
         check_host_paths([SCOPE, AccessScope(Name="shop", HostPaths=[path])])
 
 
+def test_host_path_is_no_pattern():
+    with pytest.raises(InvalidArgument, match="list each path exactly"):
+        check_host_paths([AccessScope(Name="shop", HostPaths=["/srv/*"])])
+
+
 def test_host_path_may_be_below_a_read_only_one():
     check_host_paths([SCOPE, AccessScope(Name="shop", HostPaths=["/etc/ssl/private", "/srv/web"])])

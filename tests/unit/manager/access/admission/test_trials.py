@@ -61,7 +61,7 @@ def test_refused_deploy_does_not_read_vault(teams):
     own, foreign = (teams.build_secret(s, vault(f"secret/data/{s}/db")) for s in ("shop", "other"))
     with refused("host-paths"):
         teams.start_as("alice", teams.build("shop_web", BIND), Secrets=[own])
-    with refused("VaultPaths"):
+    with refused("vault-paths"):
         teams.start_as("alice", teams.build("shop_web"), Secrets=[own, foreign])
     assert teams.leader.vault.reads == []
     teams.start_as("alice", teams.build("shop_web"), Secrets=[own])

@@ -49,13 +49,13 @@ def test_tasks_stay_on_the_scopes_nodes(teams, mode):
 def test_pending_task_says_why_and_follows_a_new_policy(teams):
     teams.apply(Nodes=NOT_W1)
     on_w1 = task(Placement={"Constraints": ["node.id == w1"]})
-    with pytest.raises(StackRefused, match="the scope's Nodes and Managers exclude 1 node"):
+    with pytest.raises(StackRefused, match="keys 'nodes' and 'managers' exclude 1 node"):
         teams.start_as("alice", teams.build("shop_web", on_w1))
     teams.create("alice", "shop_agent", GLOBAL)
     service = teams.create("alice", "shop_web", on_w1)
     teams.wait(5)
     (pending,) = teams.view.tasks.by(service=service.id)
-    assert "the scope's Nodes and Managers exclude 1 node" in pending.status.Err
+    assert "the scope's keys 'nodes' and 'managers' exclude 1 node" in pending.status.Err
     teams.apply()
     teams.wait(5)
     assert list_nodes(teams, "shop_web") == ["w1"]

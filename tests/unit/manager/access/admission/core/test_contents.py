@@ -129,7 +129,7 @@ def test_plugin_needs_an_entitlement_and_a_generated_value_none(teams):
     ],
 )
 def test_vault_is_not_read_outside_the_scopes_paths(teams, source):
-    with refused("outside the scope's VaultPaths"):
+    with refused("outside the scope's vault-paths"):
         teams.add_secret("erin", "token", source)
     assert teams.leader.vault.reads == []
 
@@ -147,10 +147,10 @@ def test_vault_is_read_with_the_owners_identity_until_the_path_is_withdrawn(team
     teams.add_secret(
         "alice", "lease", IN_SHOP, vault("secret/data/shop/{{.Task.Slot}}", mode="leased")
     )
-    with refused("VaultPaths"):
+    with refused("vault-paths"):
         relabel(teams, "alice", "token", {"skep.vault.path": "secret/data/blog/db"})
     teams.apply(VaultPaths=[])
-    with refused("VaultPaths"):
+    with refused("vault-paths"):
         teams.rotate("alice", "token", None)
     assert [read[1:] for read in teams.leader.vault.reads] == [("shop", "secret/data/shop/db")] * 2
 

@@ -24,7 +24,7 @@ def test_host_within_the_scope_is_allowed(teams, name):
 )
 def test_host_outside_the_scope_is_refused(teams, name):
     for change in (host(name), labels({"skep.http.port": "80", "skep.http.preview-host": name})):
-        with refused("the Hosts of the scope shop do not allow the host"):
+        with refused("the hosts of the scope shop do not allow the host"):
             teams.create("erin", "shop_web", change)
 
 
@@ -49,7 +49,7 @@ def test_service_keeps_its_ports_and_hosts_under_a_narrower_policy(teams):
     teams.create("alice", "shop_web", port(8000), port(0), host("a.shop.test"))
     teams.apply(Ports=[], Hosts=[])
     teams.change("alice", "shop_web", container(Image="v2"))
-    with refused("the scope's Ports do not include 8001"):
+    with refused("the scope's ports do not include 8001"):
         teams.change("alice", "shop_web", port(8001))
 
 
@@ -60,6 +60,7 @@ def test_service_keeps_its_ports_and_hosts_under_a_narrower_policy(teams):
             {"Quota": quota}
             for quota in (Quota(Memory="lots"), Quota(Tasks=-1), Quota(CPUs=float("nan")))
         ),
+        {"Quota": Quota(Memory="16")},
         {"Nodes": ["zone"]},
         *({"Hosts": [text]} for text in ("*", "a.test:80", "a.test/..")),
         *({"Ports": [text]} for text in ("0", "90-80", "70000", "80/tcp", "")),

@@ -50,9 +50,9 @@ def test_service_counts_with_the_most_tasks_that_it_may_have(teams, change, task
 @pytest.mark.parametrize(
     ("quota", "message"),
     [
-        (Quota(Tasks=4), "5 tasks, but its Quota.Tasks allows 4"),
-        (Quota(CPUs=2), "2.5 CPUs, but its Quota.CPUs allows 2"),
-        (Quota(Memory="400m"), "500 MiB of memory, but its Quota.Memory allows 400"),
+        (Quota(Tasks=4), "5 tasks, but its quota allows 4"),
+        (Quota(CPUs=2), "2.5 CPUs, but its quota allows 2"),
+        (Quota(Memory="400m"), "500 MiB of memory, but its quota allows 400"),
     ],
 )
 def test_quota_covers_all_stacks_of_the_scope(teams, quota, message):

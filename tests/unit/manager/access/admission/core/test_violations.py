@@ -10,11 +10,11 @@ def test_narrower_policy_is_reported(teams):
     assert list_violations(teams.view, teams.policy) == []
     teams.apply(Quota=Quota(Tasks=0), Nodes=["node.labels.gpu == yes"], Ports=[], Hosts=[])
     assert list_violations(teams.view, teams.policy) == [
-        "the scope shop uses 1 tasks, but its Quota.Tasks allows 0",
-        "service shop_web has no node for new tasks: the Nodes and Managers of the scope shop "
-        "allow none that meets its constraints",
-        "service shop_web has a published port (the scope's Ports do not include 8000)",
-        "service shop_web serves a.shop.test, which the Hosts of the scope shop do not allow",
+        "the scope shop uses 1 tasks, but its quota allows 0",
+        "service shop_web has no node for new tasks: the keys 'nodes' and 'managers' of the scope "
+        "shop allow none that meets its constraints",
+        "service shop_web has a published port (the scope's ports do not include 8000)",
+        "service shop_web serves a.shop.test, which the hosts of the scope shop do not allow",
     ]
     findings = check_scopes(teams.view, teams.policy)
     assert [(f.Name, f.Reason) for f in findings] == [
