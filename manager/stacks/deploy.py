@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -24,13 +24,10 @@ from api.types.stacks import (
 )
 from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
-from manager.core.objects.owners import get_owner
 from manager.core.objects.stack import StackRevision, StackSnapshot
 from manager.core.objects.task import Task
 from manager.core.store.errors import ChangeTooLarge
-from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
-from manager.secrets.core.history import list_versions
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.source_specs import complete_spec
 from manager.stacks.apply import apply_snapshot, apply_spec
@@ -44,9 +41,6 @@ from manager.stacks.images import StackImages, check_request_images, check_snaps
 from manager.stacks.transitions import start_revision, store_revision
 from manager.trust.core.checks import get_policy
 from vault.core.sources import is_synced
-
-if TYPE_CHECKING:
-    from api.access.rights import Rights
 
 _PLAN_ID_LENGTH: Final = 16
 _SUMMARY_NAMES: Final = 5
@@ -89,7 +83,9 @@ async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> Stac
     check_stack_spec(stack)
     check_deadline(request.Deadline)
     if env.rights is not None:
-        _check_content_owners(env.store.view(), env.rights, request)
+        from manager.access.admission import trials  # noqa: PLC0415 - off in most clusters
+
+        trials.try_stack_contents(env.store.view(), env.rights, stack)
         await _try_without_requests(env, request)
     if not any(secret.Driver for secret in stack.Secrets):
         return request
@@ -106,21 +102,6 @@ async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> Stac
     if faults:
         raise StackRefused(stack.Name, faults)
     return replace(request, Spec=replace(stack, Secrets=secrets))
-
-
-def _check_content_owners(view: View, rights: Rights, request: StackDeployRequest) -> None:
-    """Refuse the names of others' secrets and configs: a plan would tell whether the data match."""
-    for name in (secret.Name for secret in request.Spec.Secrets):
-        for secret in (*view.secrets.by(name=name), *list_versions(view.secrets, name)):
-            rights.require("update", "secret", get_owner(secret), name)
-    for name in (config.Name for config in request.Spec.Configs):
-        for config in (*view.configs.by(name=name), *list_versions(view.configs, name)):
-            rights.require("update", "config", get_owner(config), name)
-    from manager.access.admission.core import references  # noqa: PLC0415 - off in most clusters
-
-    for spec in request.Spec.Services:
-        labels = {**spec.Labels, NAMESPACE_LABEL: request.Spec.Name}
-        references.check_new_contents(view, rights, replace(spec, Labels=labels))
 
 
 async def _try_without_requests(env: ClusterEnv, request: StackDeployRequest) -> None:

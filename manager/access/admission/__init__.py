@@ -7,7 +7,8 @@
     core/services.py       the rule for services
     core/fields.py         ... the entitlements of their fields
     core/labels.py         ... and of Skep's labels
-    core/references.py     ... their secrets, configs, networks, volumes and other services
+    core/references.py     ... their secrets, configs, networks and other services
+    core/names.py          ... their DNS names on shared networks, and the names of their volumes
     core/placeholders.py   ... the values that a template can yield
     core/registry_auth.py  ... their stored credentials
     core/hidden_values.py  ... the values that an operator sends back as `(hidden)`

@@ -14,7 +14,9 @@ from api.ids import new_object_id
 from api.types.contents import Cause
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
+from api.types.stacks import NAMESPACE_LABEL, StackSpec
 from manager.access.admission.core.hidden_values import restore_values
+from manager.access.admission.core.references import check_new_contents
 from manager.access.admission.core.services import only_scales_or_restarts
 from manager.autoscale.core.count import keep_count
 from manager.cluster.env import ClusterEnv
@@ -26,6 +28,7 @@ from manager.core.service_spec import normalize_spec
 from manager.core.store.query import View
 from manager.core.store.tables import SECRETS
 from manager.core.store.transaction import Transaction
+from manager.secrets.core.history import list_versions
 from manager.secrets.core.versions import make_current
 
 
@@ -61,6 +64,22 @@ def try_hidden_update(
     if hide_values(sent) != sent or not only_scales_or_restarts(stored.spec, resolved):
         rights.require("update", "service", get_owner(stored), stored.spec.Name)
     return restored
+
+
+def try_stack_contents(view: View, rights: Rights, stack: StackSpec) -> None:
+    """Refuse other scopes' secrets and configs: a plan would tell whether their data match.
+
+    Errors:  PermissionDenied.
+    """
+    for name in (secret.Name for secret in stack.Secrets):
+        for secret in (*view.secrets.by(name=name), *list_versions(view.secrets, name)):
+            rights.require("update", "secret", get_owner(secret), name)
+    for name in (config.Name for config in stack.Configs):
+        for config in (*view.configs.by(name=name), *list_versions(view.configs, name)):
+            rights.require("update", "config", get_owner(config), name)
+    for spec in stack.Services:
+        labels = {**spec.Labels, NAMESPACE_LABEL: stack.Name}
+        check_new_contents(view, rights, replace(spec, Labels=labels))
 
 
 async def try_secret(env: ClusterEnv, spec: SecretSpec) -> None:

@@ -26,7 +26,10 @@ _SHORT_ID_LENGTH: Final = 12
 
 
 def choose_new_owner(review: Review, kind: Resource, new: Owned) -> str:
-    """Return the owner of a new object, if the user may give it its name. Errors: Forbidden."""
+    """Return the owner of a new object, if the user may give it its name.
+
+    Errors:  PermissionDenied.
+    """
     rights, name = review.rights, new.spec.Name
     stack = choose_owner(rights, kind, name, new.spec.Labels.get(NAMESPACE_LABEL, ""))
     if kind in ("network", "secret", "config"):
@@ -61,7 +64,7 @@ def _check_prefix_unused(review: Review, kind: Resource, name: str) -> None:
 
 
 def check_owner_kept(kind: Resource, old: Owned, new: Owned) -> None:
-    """Refuse a stack label that would change the owner, or name another. Errors: Forbidden."""
+    """Refuse a stack label that names another owner. Errors: PermissionDenied."""
     owner, label = get_owner(old), new.spec.Labels.get(NAMESPACE_LABEL, "")
     is_relabelled = label and label not in (owner, old.spec.Labels.get(NAMESPACE_LABEL))
     if is_relabelled or get_owner(new) != owner:

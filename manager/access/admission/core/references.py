@@ -1,28 +1,23 @@
-"""Check everything outside its spec that a service refers to, and the DNS names that it takes."""
+"""Check everything outside its spec that a service refers to."""
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Iterator, Mapping
-from functools import lru_cache
 from typing import Final
 
 from api.access.fields.references import (
     ListedKind,
     check_reference,
-    check_unlisted,
     get_listed_names,
 )
 from api.access.ownership import check_name
 from api.access.rights import Rights
-from api.access.scopes import ScopeIndex
 from api.errors import PermissionDenied
 from api.label_values import unquote
 from api.types.container_spec import ContainerSpec
 from api.types.services import ServiceSpec
 from api.types.stacks import NAMESPACE_LABEL
-from manager.access.admission.core.placeholders import fill_plain_placeholders, get_fixed_prefix
-from manager.access.core.placement import get_short_name
+from manager.access.admission.core.names import check_dns_names, check_volume_name
 from manager.core.dependencies import find_service, parse_dependencies
 from manager.core.objects.config import Config
 from manager.core.objects.owners import get_owner
@@ -51,7 +46,7 @@ def check_references(
     _check_networks(tx, rights, stack, spec, old)
     for mount in _get_container(spec).Mounts:
         if mount.Type == "volume" and mount.Source:
-            _check_volume(rights, stack, mount.Source, spec.Name)
+            check_volume_name(rights, stack, mount.Source, spec.Name)
     _check_services(tx, rights, stack, spec)
 
 
@@ -143,73 +138,7 @@ def _check_networks(
         owner = get_owner(network)
         _check_use(rights, stack, "network", network.spec.Name, owner)
         if scope is not None and rights.get_scope(owner) is not scope:
-            held = set() if old is None else _list_dns_names(old, stack, network_id)
-            for name in sorted(_list_dns_names(spec, stack, network_id) - held):
-                _check_shared_name(rights, stack, name, spec.Name, network.spec.Name)
-
-
-def _list_dns_names(spec: ServiceSpec, stack: str, network_id: str) -> set[str]:
-    """Return the names that a service chooses on a shared network, except its hidden alias."""
-    configs = [c for c in (*spec.TaskTemplate.Networks, *spec.Networks) if c.Target == network_id]
-    aliases = {alias for config in configs for alias in config.Aliases}
-    aliases.discard(get_short_name(spec.Name, stack))
-    return {spec.Name, _get_container(spec).Hostname, *aliases} - {""} if configs else set()
-
-
-def _check_shared_name(rights: Rights, stack: str, name: str, service: str, network: str) -> None:
-    """Allow only names that the scope has reserved: any other may be in use on another network."""
-    filled = fill_plain_placeholders(name, service)
-    reserving_stack = rights.scopes.find_reserving_stack(filled or "")
-    if (
-        filled is None
-        or "." in filled
-        or rights.get_scope(reserving_stack) is not rights.get_scope(stack)
-        or _may_become_foreign(rights, stack, name, service)
-    ):
-        raise PermissionDenied(
-            f"the name {name[:100]} of service {service} could hide another scope's service or a "
-            f"domain on the shared network {network}: begin it with {stack}_, and use no dots"
-        )
-
-
-def _check_volume(rights: Rights, stack: str, source: str, service: str) -> None:
-    """Check a volume's name. Only its node knows its owner, and checks that when a task starts."""
-    rights.require("use", "volume", stack, source)
-    scope, (prefix, is_whole) = rights.get_scope(stack), get_fixed_prefix(source, service)
-    if scope is None or (is_whole and prefix in scope.Volumes):
-        return
-    if is_whole:
-        check_name(rights, "volume", prefix, stack)
-        check_unlisted(rights.scopes, "volume", prefix)
-    elif _may_become_foreign(rights, stack, source, service):
-        raise PermissionDenied(
-            f"the volume name {source[:100]} of service {service} could become a name of another "
-            f"scope: begin it with {stack}_, or with the service's name and a separator"
-        )
-
-
-def _may_become_foreign(rights: Rights, stack: str, name: str, service: str) -> bool:
-    """Return whether a name's placeholders could yield a name that is reserved for others."""
-    prefix, is_whole = get_fixed_prefix(name, service)
-    if is_whole:
-        return False
-    scope = rights.get_scope(stack)
-    reserving_scope = rights.get_scope(rights.scopes.find_reserving_stack(f"{prefix}0"))
-    if not prefix or (reserving_scope is not None and reserving_scope is not scope):
-        return True
-    names, prefix = _sort_reserved_names(rights.scopes), prefix.lower()
-    completions = names[bisect_left(names, (prefix,)) : bisect_left(names, (f"{prefix}~",))]
-    return any(rights.scopes.by_name[holder] is not scope for _, holder in completions)
-
-
-@lru_cache(maxsize=2)
-def _sort_reserved_names(scopes: ScopeIndex) -> list[tuple[str, ...]]:
-    """Return the names of all stacks and shared volumes, each with the name of its scope."""
-    return sorted(
-        (name.lower(), scope.Name)
-        for scope in scopes.by_name.values()
-        for name in (*scope.stacks, *scope.Volumes)
-    )
+            check_dns_names(rights, stack, spec, old, network)
 
 
 def _check_services(tx: Transaction, rights: Rights, stack: str, spec: ServiceSpec) -> None:

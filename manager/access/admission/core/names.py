@@ -1,0 +1,96 @@
+"""Check the names that a service takes on shared networks, and those of its volumes."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from functools import lru_cache
+
+from api.access.fields.references import (
+    check_unlisted,
+)
+from api.access.ownership import check_name
+from api.access.rights import Rights
+from api.access.scopes import ScopeIndex
+from api.errors import PermissionDenied
+from api.types.container_spec import ContainerSpec
+from api.types.services import ServiceSpec
+from manager.access.admission.core.placeholders import fill_plain_placeholders, get_fixed_prefix
+from manager.access.core.placement import get_short_name
+from manager.core.objects.network import Network
+
+
+def check_dns_names(
+    rights: Rights, stack: str, spec: ServiceSpec, old: ServiceSpec | None, network: Network
+) -> None:
+    """Check a service's new names on a network outside its scope. Errors: PermissionDenied."""
+    held = set() if old is None else _list_dns_names(old, stack, network.id)
+    for name in sorted(_list_dns_names(spec, stack, network.id) - held):
+        _check_dns_name(rights, stack, name, spec.Name, network.spec.Name)
+
+
+def _list_dns_names(spec: ServiceSpec, stack: str, network_id: str) -> set[str]:
+    """Return the names that a service chooses on a shared network, except its hidden alias."""
+    configs = [c for c in (*spec.TaskTemplate.Networks, *spec.Networks) if c.Target == network_id]
+    aliases = {alias for config in configs for alias in config.Aliases}
+    container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
+    aliases.discard(get_short_name(spec.Name, stack))
+    return {spec.Name, container.Hostname, *aliases} - {""} if configs else set()
+
+
+def _check_dns_name(rights: Rights, stack: str, name: str, service: str, network: str) -> None:
+    """Allow only names that the scope has reserved: any other may be in use on another network."""
+    filled = fill_plain_placeholders(name, service)
+    reserving_stack = rights.scopes.find_reserving_stack(filled or "")
+    if (
+        filled is None
+        or "." in filled
+        or rights.get_scope(reserving_stack) is not rights.get_scope(stack)
+        or _may_become_foreign(rights, stack, name, service)
+    ):
+        raise PermissionDenied(
+            f"the name {name[:100]} of service {service} could hide another scope's service or a "
+            f"domain on the shared network {network}: begin it with {stack}_, and use no dots"
+        )
+
+
+def check_volume_name(rights: Rights, stack: str, source: str, service: str) -> None:
+    """Check a volume's name. Only its node knows its owner, and checks that when a task starts.
+
+    Errors:  PermissionDenied.
+    """
+    rights.require("use", "volume", stack, source)
+    scope, (prefix, is_whole) = rights.get_scope(stack), get_fixed_prefix(source, service)
+    if scope is None or (is_whole and prefix in scope.Volumes):
+        return
+    if is_whole:
+        check_name(rights, "volume", prefix, stack)
+        check_unlisted(rights.scopes, "volume", prefix)
+    elif _may_become_foreign(rights, stack, source, service):
+        raise PermissionDenied(
+            f"the volume name {source[:100]} of service {service} could become a name of another "
+            f"scope: begin it with {stack}_, or with the service's name and a separator"
+        )
+
+
+def _may_become_foreign(rights: Rights, stack: str, name: str, service: str) -> bool:
+    """Return whether a name's placeholders could yield a name that is reserved for others."""
+    prefix, is_whole = get_fixed_prefix(name, service)
+    if is_whole:
+        return False
+    scope = rights.get_scope(stack)
+    reserving_scope = rights.get_scope(rights.scopes.find_reserving_stack(f"{prefix}0"))
+    if not prefix or (reserving_scope is not None and reserving_scope is not scope):
+        return True
+    names, prefix = _sort_reserved_names(rights.scopes), prefix.lower()
+    completions = names[bisect_left(names, (prefix,)) : bisect_left(names, (f"{prefix}~",))]
+    return any(rights.scopes.by_name[holder] is not scope for _, holder in completions)
+
+
+@lru_cache(maxsize=2)
+def _sort_reserved_names(scopes: ScopeIndex) -> list[tuple[str, ...]]:
+    """Return the names of all stacks and shared volumes, each with the name of its scope."""
+    return sorted(
+        (name.lower(), scope.Name)
+        for scope in scopes.by_name.values()
+        for name in (*scope.stacks, *scope.Volumes)
+    )
