@@ -15,7 +15,7 @@ from agent.core.requirements import (
     HAPROXY,
     KERNEL_FEATURES,
     PROGRAMS,
-    Requirement,
+    HostRequirement,
     find_missing,
     format_install_command,
 )
@@ -102,7 +102,7 @@ def _check_haproxy() -> str:
     return ""
 
 
-def _format_missing(requirement: Requirement) -> str:
+def _format_missing(requirement: HostRequirement) -> str:
     kind = "missing" if requirement.is_required else "not found"
     return f"{kind:<10} {' or '.join(requirement.any_of)}: {requirement.purpose}"
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class Requirement:
+class HostRequirement:
     """A requirement, met by any of the programs, libraries or kernel features in `any_of`.
 
     `packages` maps each package manager to the name of the package to install.
@@ -25,20 +25,20 @@ def _packages(name: str, **overrides: str) -> Mapping[str, str]:
 
 
 PROGRAMS = (
-    Requirement(("runc", "crun"), "runs containers", _packages("runc")),
-    Requirement(
+    HostRequirement(("runc", "crun"), "runs containers", _packages("runc")),
+    HostRequirement(
         ("conmon",), "collects the output and exit code of containers", _packages("conmon")
     ),
-    Requirement(
+    HostRequirement(
         ("libnftables.so.1",),
         "the firewall",
         _packages("nftables", **{"apt-get": "libnftables1"}),
     ),
-    Requirement(("setpriv",), "starts managers of a swarm", _packages("util-linux")),
-    Requirement(
+    HostRequirement(("setpriv",), "starts managers of a swarm", _packages("util-linux")),
+    HostRequirement(
         ("ps",), "docker top", _packages("procps-ng", **{"apt-get": "procps", "apk": "procps"})
     ),
-    Requirement(
+    HostRequirement(
         (
             "docker-init",
             "catatonit",
@@ -48,27 +48,29 @@ PROGRAMS = (
         _packages("catatonit", **{"apt-get": "tini", "apk": "tini-static"}),
         is_required=False,
     ),
-    Requirement(
+    HostRequirement(
         ("docker",),
         "the command line (package docker-cli, or docker.io with Docker's daemon)",
         {},
         is_required=False,
     ),
-    Requirement(("git",), "docker build from repositories", _packages("git"), is_required=False),
+    HostRequirement(
+        ("git",), "docker build from repositories", _packages("git"), is_required=False
+    ),
 )
-HAPROXY = Requirement(("haproxy",), "the HTTP gateway", _packages("haproxy"), is_required=False)
+HAPROXY = HostRequirement(("haproxy",), "the HTTP gateway", _packages("haproxy"), is_required=False)
 KERNEL_FEATURES = (
-    Requirement(("overlay",), "images and containers (overlayfs)", {}),
-    Requirement(("veth",), "networks", {}),
-    Requirement(("bridge",), "networks", {}),
-    Requirement(("nf_tables",), "the firewall", {}),
-    Requirement(("vxlan",), "networks over several hosts", {}, is_required=False),
+    HostRequirement(("overlay",), "images and containers (overlayfs)", {}),
+    HostRequirement(("veth",), "networks", {}),
+    HostRequirement(("bridge",), "networks", {}),
+    HostRequirement(("nf_tables",), "the firewall", {}),
+    HostRequirement(("vxlan",), "networks over several hosts", {}, is_required=False),
 )
 
 
 def find_missing(
-    requirements: Sequence[Requirement], available: Collection[str]
-) -> list[Requirement]:
+    requirements: Sequence[HostRequirement], available: Collection[str]
+) -> list[HostRequirement]:
     """Return the requirements that are not met."""
     return [
         requirement
@@ -77,7 +79,7 @@ def find_missing(
     ]
 
 
-def format_install_command(missing: Sequence[Requirement], package_manager: str) -> str:
+def format_install_command(missing: Sequence[HostRequirement], package_manager: str) -> str:
     """Return the command that installs the missing packages, "" if no package would help."""
     names = dict.fromkeys(
         requirement.packages[package_manager]

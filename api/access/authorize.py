@@ -7,7 +7,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from api.access.grants import NO_POLICY, GrantIndex
-from api.access.identity import AccessSource, Identity, identify
+from api.access.identity import AccessSource, UserIdentity, identify
 from api.access.operation import Reach, Transfer
 from api.access.principal import Principal, PrincipalKind
 from api.access.request import AccessRequest, OwnedObject
@@ -72,7 +72,7 @@ class RoleCheck:
         stack = request.owned.stack
         return rights.get_permissions(stack).covers(request.rights.get_permissions(stack))
 
-    def _identify(self, principal: Principal, now_s: float) -> Identity:
+    def _identify(self, principal: Principal, now_s: float) -> UserIdentity:
         if principal.credential_id and self._source.get_policy() is None:
             raise Unauthenticated("this cluster has no access policy, so it accepts no logins")
         return identify(principal, self._source, now_s)

@@ -39,7 +39,7 @@ class AccessSource(Protocol):
         ...
 
 
-class Identity(Struct, frozen=True):
+class UserIdentity(Struct, frozen=True):
     """A user's name and groups, and the expiry of the credential in seconds since the epoch."""
 
     user: str
@@ -47,7 +47,7 @@ class Identity(Struct, frozen=True):
     expires_s: int | None = None
 
 
-def identify(principal: Principal, source: AccessSource, now_s: float) -> Identity:
+def identify(principal: Principal, source: AccessSource, now_s: float) -> UserIdentity:
     """Return the user behind a principal. Errors: Unauthenticated."""
     match principal.kind:
         case PrincipalKind.UNIX_USER:
@@ -57,18 +57,20 @@ def identify(principal: Principal, source: AccessSource, now_s: float) -> Identi
         case PrincipalKind.CERTIFICATE:
             return _add_prefix(CERTIFICATE_PREFIX, principal.name, principal.groups)
         case PrincipalKind.SERVICE:
-            return Identity(SERVICE_PREFIX + principal.name)
+            return UserIdentity(SERVICE_PREFIX + principal.name)
         case PrincipalKind.ANONYMOUS:
-            return Identity(ANONYMOUS_USER)
+            return UserIdentity(ANONYMOUS_USER)
         case _:
             raise Unauthenticated("this request needs a login: run `skep login`")
 
 
-def _add_prefix(prefix: str, user: str, groups: tuple[str, ...]) -> Identity:
-    return Identity(prefix + user, tuple([prefix + group for group in groups]))
+def _add_prefix(prefix: str, user: str, groups: tuple[str, ...]) -> UserIdentity:
+    return UserIdentity(prefix + user, tuple([prefix + group for group in groups]))
 
 
-def _identify_by_credential(principal: Principal, source: AccessSource, now_s: float) -> Identity:
+def _identify_by_credential(
+    principal: Principal, source: AccessSource, now_s: float
+) -> UserIdentity:
     kind = _CREDENTIAL_KINDS[principal.kind]
     found = source.find_credential(principal.credential_id)
     if found is None or found[0].Kind is not kind:
@@ -76,4 +78,4 @@ def _identify_by_credential(principal: Principal, source: AccessSource, now_s: f
     credential, user = found
     if credential.Expires <= now_s:
         raise Unauthenticated(f"the {kind} of {user.Name} has expired: log in again")
-    return Identity(user.Name, tuple(user.Groups), credential.Expires)
+    return UserIdentity(user.Name, tuple(user.Groups), credential.Expires)

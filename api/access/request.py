@@ -61,7 +61,7 @@ class Exchange:
     is_cut: bool = False
 
 
-class Annotations(Struct):
+class AuditAnnotations(Struct):
     """The facts for a request's audit record. Those that a route adds must hold no secret.
 
     name, stack:   the object's name and owner, if the path does not tell them.
@@ -104,7 +104,7 @@ class AccessRequest(Struct):
     owned: OwnedObject | None = None
     expires_s: int | None = None
     is_revoked: bool = False
-    annotations: Annotations | None = None
+    annotations: AuditAnnotations | None = None
 
     def annotate(
         self, *, name: str = "", stack: str = "", user: str = "", error: str = "", **details: Detail

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from api.access.identity import identify
 from api.access.operation import Operation
 from api.access.principal import SYSTEM
-from api.access.request import AccessRequest, AccessResult, Annotations, Exchange, OwnedObject
+from api.access.request import AccessRequest, AccessResult, AuditAnnotations, Exchange, OwnedObject
 from api.access.table import find_operation
 from api.audit.core.outcome import Outcome, find_created_reference, judge
 from api.audit.core.record import build_loss_record, build_record
@@ -90,15 +90,17 @@ class AuditLog:
         await self._requests.close()
         await self._refusals.close()
 
-    async def _write(self, request: AccessRequest, known: Annotations, outcome: Outcome) -> None:
+    async def _write(
+        self, request: AccessRequest, known: AuditAnnotations, outcome: Outcome
+    ) -> None:
         record = build_record(request, known, outcome, self._node, time.time_ns())
         writer = self._refusals if is_refusal(request.operation, outcome.result) else self._requests
         writer.add(record)
         await writer.flush()
 
-    def _create_annotations(self, request: AccessRequest) -> Annotations:
+    def _create_annotations(self, request: AccessRequest) -> AuditAnnotations:
         exchange = Exchange(path=request.path, query=request.query)
-        known = Annotations(request_id=_create_id(), owned=request.owned, exchange=exchange)
+        known = AuditAnnotations(request_id=_create_id(), owned=request.owned, exchange=exchange)
         if known.owned is None and request.target:
             known.owned = self._find_object(request.operation, request.target)
         if not request.user:  # the policy has not judged local root
@@ -106,7 +108,7 @@ class AuditLog:
                 known.user = identify(request.principal, self._env.source, time.time()).user
         return known
 
-    def _find_created(self, request: AccessRequest, known: Annotations) -> OwnedObject | None:
+    def _find_created(self, request: AccessRequest, known: AuditAnnotations) -> OwnedObject | None:
         """Look up a new object as a request to remove it would."""
         collection, _, action = request.operation.path.rpartition("/")
         reference = find_created_reference(known.exchange) if action == "create" else ""

@@ -21,7 +21,7 @@ from api.access.principal import (
     decode_principal,
     encode_principal,
 )
-from api.access.request import AccessRequest, Annotations, Detail
+from api.access.request import AccessRequest, AuditAnnotations, Detail
 from api.http.hijack import get_connection
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ def get_rights(scope: Scope) -> Rights | None:
     return None if request is None else request.rights
 
 
-def get_annotations(scope: Scope) -> Annotations | None:
+def get_annotations(scope: Scope) -> AuditAnnotations | None:
     """Return the facts for a request's audit record; None if it gets no record."""
     request: AccessRequest | None = scope.get("state", {}).get(ACCESS_KEY)
     return None if request is None else request.annotations
@@ -93,7 +93,7 @@ def annotate(
     error: str = "",
     **details: Detail,
 ) -> None:
-    """Add facts to a request's audit record, if it has one: see `Annotations`."""
+    """Add facts to a request's audit record, if it has one: see `AuditAnnotations`."""
     if (request := get_access_request(scope)) is not None:
         request.annotate(name=name, stack=stack, user=user, error=error, **details)
 

@@ -11,7 +11,7 @@ from engine.containers.secret_env import read_secret_env
 from engine.containers.teardown import get_runtime
 from engine.core.containers.container_state import NotRunning
 from engine.core.runtime.oci_spec import Namespaces, SpecInput, build_exec_process
-from engine.core.runtime.users import User, resolve_user
+from engine.core.runtime.users import ProcessUser, resolve_user
 from engine.ports.runtime import ExecSpec
 
 
@@ -53,7 +53,7 @@ async def prepare_process(
     )
 
 
-async def resolve_exec_user(env: ContainersEnv, record: ContainerRecord, spec: str) -> User:
+async def resolve_exec_user(env: ContainersEnv, record: ContainerRecord, spec: str) -> ProcessUser:
     """Look up "user:group" in a running container. Errors: InvalidArgument."""
     root = env.images.snapshotter.root(record.id)
     passwd, group = await asyncio.gather(
@@ -62,7 +62,7 @@ async def resolve_exec_user(env: ContainersEnv, record: ContainerRecord, spec: s
     return resolve_user(spec, passwd, group, record.host_config.GroupAdd)
 
 
-def _build_spec_input(env: ContainersEnv, record: ContainerRecord, user: User) -> SpecInput:
+def _build_spec_input(env: ContainersEnv, record: ContainerRecord, user: ProcessUser) -> SpecInput:
     """Return the settings that an exec inherits from its container."""
     settings = env.settings.current
     return SpecInput(

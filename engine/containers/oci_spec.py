@@ -35,7 +35,7 @@ from engine.core.runtime.oci_spec import (
     check_cwd,
     merge_env,
 )
-from engine.core.runtime.users import User, resolve_user
+from engine.core.runtime.users import ProcessUser, resolve_user
 from engine.networks.sandbox import Sandbox
 
 log = structlog.get_logger(__name__)
@@ -50,7 +50,7 @@ class MountedRootfs:
     """A mounted rootfs, and the container's user as resolved in it."""
 
     root: Path
-    user: User
+    user: ProcessUser
 
 
 async def prepare_rootfs(env: ContainersEnv, record: ContainerRecord, root: Path) -> MountedRootfs:
@@ -82,7 +82,7 @@ async def build_container_spec(
 
 async def lookup_user(
     env: ContainersEnv, root: Path, user_spec: str, group_add: list[str] | None
-) -> User:
+) -> ProcessUser:
     """Look up "user:group" in the image. Errors: NoSuchUser, NoSuchGroup, IdOutOfRange."""
     passwd, group = await asyncio.gather(
         env.rootfs.read(root, "/etc/passwd"), env.rootfs.read(root, "/etc/group")

@@ -10,7 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from api.access.grants import NO_POLICY, GrantIndex
-from api.access.identity import ANONYMOUS_USER, Identity
+from api.access.identity import ANONYMOUS_USER, UserIdentity
 from api.access.rights import Rights
 from api.errors import Conflict, NotFound
 from api.types.access import AccessPolicy, Grant
@@ -48,7 +48,7 @@ class Requester(Struct, frozen=True):
     rights:    None for an administrator.
     """
 
-    identity: Identity | None = None
+    identity: UserIdentity | None = None
     rights: Rights | None = None
 
 

@@ -11,7 +11,7 @@ from api.access.credentials import hide_tokens
 from api.access.operation import Reach
 from api.access.ownership import choose_owner
 from api.access.principal import Principal, PrincipalKind
-from api.access.request import AccessRequest, AccessResult, Annotations, Detail, OwnedObject
+from api.access.request import AccessRequest, AccessResult, AuditAnnotations, Detail, OwnedObject
 from api.audit.core.details import find_labelled_stack, find_requested_name, list_details
 from api.audit.core.outcome import Outcome
 from api.audit.core.selection import get_verb
@@ -34,7 +34,7 @@ def format_time(time_ns: int) -> str:
 
 
 def build_record(
-    request: AccessRequest, known: Annotations, outcome: Outcome, node: str, time_ns: int
+    request: AccessRequest, known: AuditAnnotations, outcome: Outcome, node: str, time_ns: int
 ) -> AuditRecord:
     """Return the record of a request with these annotations."""
     operation, principal = request.operation, request.principal
@@ -82,7 +82,7 @@ def _get_origin(principal: Principal) -> str:
     return principal.name.rpartition("@")[2] if is_local else principal.address
 
 
-def _find_stack(request: AccessRequest, known: Annotations, name: str) -> str:
+def _find_stack(request: AccessRequest, known: AuditAnnotations, name: str) -> str:
     """Return the object's owner or, after a failed create, the owner that it would have had."""
     operation = request.operation
     if known.owned is not None:

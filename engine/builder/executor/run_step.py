@@ -29,7 +29,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.oci_mounts import SpecMount
-from engine.core.runtime.users import User
+from engine.core.runtime.users import ProcessUser
 from engine.networks.sandbox import Sandbox
 from process.tasks import run_to_completion
 
@@ -92,10 +92,12 @@ async def run_command(
         )
 
 
-async def _resolve_user(executor: RunExecutor, container: ContainerRecord, root: Path) -> User:
+async def _resolve_user(
+    executor: RunExecutor, container: ContainerRecord, root: Path
+) -> ProcessUser:
     """Resolve the command's user. The default is root, whatever /etc/passwd contains."""
     if not container.config.User:
-        return User()
+        return ProcessUser()
     return await lookup_user(executor.env.containers, root, container.config.User, None)
 
 

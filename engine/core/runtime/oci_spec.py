@@ -33,7 +33,7 @@ from engine.core.runtime.oci_security import (
 )
 from engine.core.runtime.slices import is_slice, slice_path
 from engine.core.runtime.sysctls import resolve_sysctls
-from engine.core.runtime.users import User
+from engine.core.runtime.users import ProcessUser
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 INIT_PATH = "/sbin/docker-init"
@@ -81,7 +81,7 @@ class SpecInput:
     path: str
     args: Sequence[str]
     rootfs: str
-    user: User
+    user: ProcessUser
     hostname: str
     features: KernelFeatures
     namespaces: Namespaces
@@ -136,7 +136,7 @@ def build_exec_process(
     *,
     container: SpecInput,
     command: Sequence[str],
-    user: User,
+    user: ProcessUser,
     env: Sequence[str] | None = None,
     cwd: str = "",
     tty: bool = False,
@@ -377,7 +377,7 @@ def _tty_gid(ids: IdMaps | None) -> int | None:
     return TTY_GID
 
 
-def _build_user(user: User) -> dict[str, Any]:
+def _build_user(user: ProcessUser) -> dict[str, Any]:
     return {"uid": user.uid, "gid": user.gid, "additionalGids": list(user.groups)}
 
 

@@ -11,7 +11,7 @@ _MAX_ID = 2**31 - 1
 
 
 @dataclass(frozen=True, slots=True)
-class User:
+class ProcessUser:
     """A process's uid, gid and supplementary groups, without duplicates."""
 
     uid: int = 0
@@ -42,7 +42,7 @@ class IdOutOfRange(InvalidArgument):
 
 def resolve_user(
     spec: str, passwd: bytes, group: bytes, group_add: Sequence[str] | None = None
-) -> User:
+) -> ProcessUser:
     """Return the uid, gid and supplementary groups for `spec`; an empty spec means root.
 
     `passwd` and `group` are the contents of the image's /etc/passwd and /etc/group.
@@ -66,7 +66,7 @@ def resolve_user(
     elif name:
         groups = [group_id for _, group_id, members in _parse_groups(group) if name in members]
     groups += [_resolve_gid(added, group) for added in group_add or []]
-    return User(uid, gid, tuple(dict.fromkeys([gid, *groups])))
+    return ProcessUser(uid, gid, tuple(dict.fromkeys([gid, *groups])))
 
 
 def _find_account(name: str, numeric_uid: int | None, passwd: bytes) -> tuple[str, int, int] | None:

@@ -23,7 +23,7 @@ from engine.adapters.runtime.conmon_stream import ConmonStream
 from engine.adapters.runtime.runc import Runc
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.oci_spec import Namespaces, SpecInput, build_exec_process, build_spec
-from engine.core.runtime.users import User
+from engine.core.runtime.users import ProcessUser
 from engine.ports.runtime import ExecSpec, MonitoredProcess, MonitorSpec
 from engine.settings import LiveSettings, RuntimeBinary, Settings
 from tests.integration.node.node import TIMEOUT_SCALE
@@ -35,7 +35,7 @@ pytestmark = [
     pytest.mark.skipif(not Path("/bin/busybox").exists(), reason="busybox is not installed"),
 ]
 RUNC = RuntimeBinary("runc")
-ROOT = User(0, 0, (0,))
+ROOT = ProcessUser(0, 0, (0,))
 _WAIT_S = 20.0 * TIMEOUT_SCALE
 _APPLETS = "sh cat true sleep echo head yes stty ls env id wc dd seq kill tail".split()  # noqa: SIM905  (shorter than a list)
 

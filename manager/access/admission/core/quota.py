@@ -42,7 +42,7 @@ _NANO: Final = 10**9
 _MAX_CPUS: Final = 10**9
 
 
-class Usage(NamedTuple):
+class QuotaUsage(NamedTuple):
     """The sum of some tasks, and of their limits. It also counts the tasks that lack a limit."""
 
     tasks: int = 0
@@ -53,7 +53,7 @@ class Usage(NamedTuple):
 
 
 class QuotaLimits(NamedTuple):
-    """A parsed quota, in the order of `Usage`; None is no limit."""
+    """A parsed quota, in the order of `QuotaUsage`; None is no limit."""
 
     tasks: int | None
     nano_cpus: int | None
@@ -77,7 +77,7 @@ def _is_plausible(memory_bytes: int) -> bool:
     return memory_bytes == 0 or memory_bytes >= 1 << 20
 
 
-def compute_scope_usage(state: View | Transaction, scope: AccessScope) -> Usage:
+def compute_scope_usage(state: View | Transaction, scope: AccessScope) -> QuotaUsage:
     """Return the use of a scope's services."""
     services = (service for stack in scope.stacks for service in state.services.by(owner=stack))
     return _add(_measure(state, scope, s, state.rollouts.get(s.id)) for s in services)
@@ -89,14 +89,16 @@ def check_quotas(review: Review) -> None:
     Errors:  PermissionDenied.
     """
     tx, scopes = review.tx, review.rights.scopes
-    changes: defaultdict[str, list[tuple[Usage, Usage]]] = defaultdict(list)
+    changes: defaultdict[str, list[tuple[QuotaUsage, QuotaUsage]]] = defaultdict(list)
     for old, written in review.list_changes(SERVICES):
         new = None if written is None else tx.services.require(written.id)  # it has an owner now
         scope = None if new is None or new.is_removed else scopes.by_stack.get(get_owner(new))
         if new is None or scope is None or scope.Quota is None:
             continue
         before = (
-            Usage() if old is None else _measure(tx, scope, old, review.get_old(ROLLOUTS, old.id))
+            QuotaUsage()
+            if old is None
+            else _measure(tx, scope, old, review.get_old(ROLLOUTS, old.id))
         )
         after = _measure(tx, scope, new, tx.rollouts.get(new.id))
         _check_has_limits(scope, new.spec.Name, before, after)
@@ -112,7 +114,7 @@ def check_quotas(review: Review) -> None:
                 raise PermissionDenied(f"with this change, the scope {name} would use {excess}")
 
 
-def iter_excesses(usage: Usage, limits: QuotaLimits) -> Iterator[str]:
+def iter_excesses(usage: QuotaUsage, limits: QuotaLimits) -> Iterator[str]:
     """Describe each amount that is above its limit."""
     units = (("tasks", 1), ("CPUs", _NANO), ("MiB of memory", 1 << 20))
     for used, limit, (unit, scale) in zip(usage, limits, units, strict=False):
@@ -129,7 +131,7 @@ def iter_missing_limits(scope: AccessScope, spec: ServiceSpec) -> Iterator[str]:
         yield "Memory"
 
 
-def _check_has_limits(scope: AccessScope, name: str, before: Usage, after: Usage) -> None:
+def _check_has_limits(scope: AccessScope, name: str, before: QuotaUsage, after: QuotaUsage) -> None:
     limits = parse_quota(scope)
     lacks_cpus = after.tasks_without_cpu_limit > before.tasks_without_cpu_limit
     lacks_memory = after.tasks_without_memory_limit > before.tasks_without_memory_limit
@@ -146,9 +148,9 @@ def _check_has_limits(scope: AccessScope, name: str, before: Usage, after: Usage
 
 def _measure(
     state: View | Transaction, scope: AccessScope, service: Service, rollout: Rollout | None
-) -> Usage:
+) -> QuotaUsage:
     if service.is_removed:
-        return Usage()
+        return QuotaUsage()
     if rollout is not None and not rollout.is_finished:
         sides = (service, stable_service(state, service, rollout))
         return _add(_measure_spec(state, scope, service, side.spec, ()) for side in sides)
@@ -165,7 +167,7 @@ def _measure(
     # The second spec is the one to which a failed update would return.
     specs = specs_in_use(state, service)
     usages = [_measure_spec(state, scope, service, spec, older) for spec in specs]
-    return Usage(*map(max, zip(*usages, strict=True)))
+    return QuotaUsage(*map(max, zip(*usages, strict=True)))
 
 
 def _measure_spec(
@@ -173,8 +175,8 @@ def _measure_spec(
     scope: AccessScope,
     service: Service,
     spec: ServiceSpec,
-    older: Iterable[Usage],
-) -> Usage:
+    older: Iterable[QuotaUsage],
+) -> QuotaUsage:
     """Return the use of a spec's tasks, while the largest of the older tasks fill their slots."""
     count, task = (
         _count_tasks(state, scope, replace(service, spec=spec)),
@@ -183,7 +185,7 @@ def _measure_spec(
     surpluses = (
         [max(old - new, 0) for old in amounts] for new, *amounts in zip(task, *older, strict=True)
     )
-    return Usage(
+    return QuotaUsage(
         *(
             count * new + sum(heapq.nlargest(count, surplus))
             for new, surplus in zip(task, surpluses, strict=True)
@@ -207,10 +209,10 @@ def _is_live(task: Task) -> bool:
     return task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
 
 
-def _measure_task(spec: TaskSpec) -> Usage:
+def _measure_task(spec: TaskSpec) -> QuotaUsage:
     resources = spec.Resources or ResourceRequirements()
     limit, reserved = resources.Limits or Limit(), resources.Reservations or ResourceObject()
-    return Usage(
+    return QuotaUsage(
         tasks=1,
         nano_cpus=max(limit.NanoCPUs, reserved.NanoCPUs),
         memory_bytes=max(limit.MemoryBytes, reserved.MemoryBytes),
@@ -219,5 +221,5 @@ def _measure_task(spec: TaskSpec) -> Usage:
     )
 
 
-def _add(usages: Iterable[Usage]) -> Usage:
-    return Usage(*map(sum, zip(Usage(), *usages, strict=True)))
+def _add(usages: Iterable[QuotaUsage]) -> QuotaUsage:
+    return QuotaUsage(*map(sum, zip(QuotaUsage(), *usages, strict=True)))

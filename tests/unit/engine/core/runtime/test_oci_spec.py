@@ -22,7 +22,7 @@ from engine.core.runtime.oci_spec import (
     check_cwd,
     merge_env,
 )
-from engine.core.runtime.users import User
+from engine.core.runtime.users import ProcessUser
 
 FEATURES = KernelFeatures(
     cgroup_version=2,
@@ -46,7 +46,7 @@ def spec_input(
         "path": "sh",
         "args": ["-c", "true"],
         "rootfs": "/root",
-        "user": User(0, 0, (0,)),
+        "user": ProcessUser(0, 0, (0,)),
         "hostname": "box",
         "features": FEATURES,
         "namespaces": Namespaces(),
@@ -69,7 +69,7 @@ def test_default_capabilities_have_no_inheritable_set() -> None:
 
 
 def test_user_other_than_root_has_the_same_sets_before_execve() -> None:
-    spec = build_spec(spec_input(user=User(5, 6, (6,))))
+    spec = build_spec(spec_input(user=ProcessUser(5, 6, (6,))))
 
     assert list(spec["process"]["capabilities"]) == ["bounding", "effective", "permitted"]
     assert spec["process"]["user"] == {"uid": 5, "gid": 6, "additionalGids": [6]}
@@ -220,7 +220,7 @@ def test_exec_inherits_capabilities_and_has_its_own_cwd() -> None:
     container = spec_input(HostConfig(CapDrop=["ALL"]))
 
     process = build_exec_process(
-        container=container, command=["ls"], user=User(), cwd="/w", tty=True
+        container=container, command=["ls"], user=ProcessUser(), cwd="/w", tty=True
     )
 
     assert process["capabilities"]["bounding"] == []
@@ -230,7 +230,7 @@ def test_exec_inherits_capabilities_and_has_its_own_cwd() -> None:
 
 def test_privileged_exec_has_all_capabilities() -> None:
     process = build_exec_process(
-        container=spec_input(), command=["ls"], user=User(), privileged=True
+        container=spec_input(), command=["ls"], user=ProcessUser(), privileged=True
     )
 
     assert set(process["capabilities"]["bounding"]) == set(capabilities.ALL)

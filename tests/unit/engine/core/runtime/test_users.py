@@ -7,7 +7,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from api.errors import InvalidArgument
-from engine.core.runtime.users import IdOutOfRange, NoSuchGroup, NoSuchUser, User, resolve_user
+from engine.core.runtime.users import (
+    IdOutOfRange,
+    NoSuchGroup,
+    NoSuchUser,
+    ProcessUser,
+    resolve_user,
+)
 
 PASSWD = b"root:x:0:0:root:/root:/bin/sh\nbroken\n1000:x:0:0::/:\napp:x:1001:1002::/app:\n"
 GROUP = b"root:x:0:\nwheel:x:10:root,app\napp:x:1002:\nbad:x:y:app\nextra:x:20:app\n"
@@ -16,17 +22,17 @@ GROUP = b"root:x:0:\nwheel:x:10:root,app\napp:x:1002:\nbad:x:y:app\nextra:x:20:a
 @pytest.mark.parametrize(
     ("spec", "expected"),
     [
-        ("", User(0, 0, (0, 10))),
-        ("root", User(0, 0, (0, 10))),
-        ("app", User(1001, 1002, (1002, 10, 20))),
-        ("1001", User(1001, 1002, (1002, 10, 20))),
-        ("5:6", User(5, 6, (6,))),
-        ("app:wheel", User(1001, 10, (10,))),
-        ("app:", User(1001, 1002, (1002, 10, 20))),
-        ("77", User(77, 0, (0,))),
+        ("", ProcessUser(0, 0, (0, 10))),
+        ("root", ProcessUser(0, 0, (0, 10))),
+        ("app", ProcessUser(1001, 1002, (1002, 10, 20))),
+        ("1001", ProcessUser(1001, 1002, (1002, 10, 20))),
+        ("5:6", ProcessUser(5, 6, (6,))),
+        ("app:wheel", ProcessUser(1001, 10, (10,))),
+        ("app:", ProcessUser(1001, 1002, (1002, 10, 20))),
+        ("77", ProcessUser(77, 0, (0,))),
     ],
 )
-def test_name_and_number_are_looked_up(spec: str, expected: User) -> None:
+def test_name_and_number_are_looked_up(spec: str, expected: ProcessUser) -> None:
     assert expected == resolve_user(spec, PASSWD, GROUP)
 
 
