@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import getpass
+import re
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
@@ -64,12 +66,13 @@ class ServerTls:
     """
 
     def __init__(self, files: TlsFiles) -> None:
-        """Load the files. Errors: OSError."""
+        """Load the files, and ask for the passphrase if the key has one. Errors: OSError."""
         self._files = files
         self._get_authority: GetAuthority = lambda: None
         self._contents = _read(files)
         self._authority: str | None = None
-        self._context = _build_context(self._contents, None, verify=files.verify)
+        self._passphrase = _ask_for_passphrase(files.key) if _is_encrypted(self._contents) else ""
+        self._context = self._build_context(self._contents, None)
         self._last_failure: tuple[_Contents | None, str] | None = None
         self._is_reload_requested = asyncio.Event()
         self._watcher: asyncio.Task[None] | None = None
@@ -78,7 +81,7 @@ class ServerTls:
         """Return the context for the current files and policy."""
         authority = self._get_authority()
         if authority != self._authority:
-            self._context = _build_context(self._contents, authority, verify=self._files.verify)
+            self._context = self._build_context(self._contents, authority)
             self._authority = authority
         return self._context
 
@@ -104,9 +107,7 @@ class ServerTls:
         try:
             contents = await asyncio.to_thread(_read, files)
             if contents != self._contents:
-                context = await asyncio.to_thread(
-                    _build_context, contents, authority, verify=files.verify
-                )
+                context = await asyncio.to_thread(self._build_context, contents, authority)
                 self._contents, self._authority, self._context = contents, authority, context
                 log.info("api.tls_reloaded", files=str(files))
         except OSError as error:
@@ -115,6 +116,26 @@ class ServerTls:
             self._last_failure = failure
         else:
             self._last_failure = None
+
+    def _build_context(self, contents: _Contents, authority: str | None) -> ServerContext:
+        """Return a context for TLS 1.2 or newer. Errors: SSLError."""
+        context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
+        context.requires_login = self._files.verify
+        context.minimum_version = ssl.TLSVersion.TLSv1_2
+        context.options |= ssl.OP_NO_RENEGOTIATION
+        with open_memory_file(contents.chain) as chain, open_memory_file(contents.key) as key:
+            context.load_cert_chain(chain, key, self._passphrase)  # OpenSSL must never prompt
+        if contents.ca is not None:
+            with open_memory_file(contents.ca) as path:
+                context.load_verify_locations(path)
+        if authority:
+            context.load_verify_locations(cadata=authority)
+        if authority is not None:
+            context.verify_mode = ssl.CERT_OPTIONAL
+        elif self._files.verify:
+            context.verify_mode = ssl.CERT_REQUIRED
+        allow_partial_chain(context)
+        return context
 
     async def _watch_files(self) -> None:
         while True:
@@ -129,22 +150,15 @@ def _read(files: TlsFiles) -> _Contents:
     return _Contents(files.cert.read_bytes(), files.key.read_bytes(), ca)
 
 
-def _build_context(contents: _Contents, authority: str | None, *, verify: bool) -> ServerContext:
-    """Return a context for TLS 1.2 or newer. Errors: SSLError."""
-    context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
-    context.requires_login = verify
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.options |= ssl.OP_NO_RENEGOTIATION
-    with open_memory_file(contents.chain) as chain, open_memory_file(contents.key) as key:
-        context.load_cert_chain(chain, key, password="")  # OpenSSL must never prompt
-    if contents.ca is not None:
-        with open_memory_file(contents.ca) as path:
-            context.load_verify_locations(path)
-    if authority:
-        context.load_verify_locations(cadata=authority)
-    if authority is not None:
-        context.verify_mode = ssl.CERT_OPTIONAL
-    elif verify:
-        context.verify_mode = ssl.CERT_REQUIRED
-    allow_partial_chain(context)
-    return context
+def _is_encrypted(contents: _Contents) -> bool:
+    return (
+        re.search(rb"BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED", contents.key) is not None
+    )
+
+
+def _ask_for_passphrase(key: Path) -> str:
+    """Read it from the terminal, or else from standard input; "" if there is no input."""
+    try:
+        return getpass.getpass(f"Passphrase of {key}: ")
+    except EOFError:
+        return ""

@@ -36,7 +36,7 @@ from api.http.server_tls import ServerTls, TlsFiles
 from api.types.access import AccessPolicy, Credential, CredentialKind, Grant, User
 from manager.access.logins.authority import create_authority, sign_certificate
 from pki.certificates import to_der, to_pem
-from pki.keys import key_to_pem, new_key
+from pki.keys import key_from_pem, key_to_pem, new_key
 from tests.certificates import make_certificates
 from tests.fakes.small_cluster import until
 from tests.fakes.web_certificates import make_certificate
@@ -354,6 +354,24 @@ async def test_changed_files_are_loaded_while_open_connections_continue(
         assert await port.get_server_certificate() == renewed.chain
         assert (await get(connection))["user"] == "alice"
     assert (await port.get(port.log_in()))["user"] == "alice"
+
+
+async def test_passphrase_of_the_key_is_asked_once_and_kept_for_reloads(
+    open_port, pem, monkeypatch
+) -> None:
+    def write_encrypted(certificate) -> None:
+        (pem / "server.pem").write_bytes(certificate.chain)
+        (pem / "server-key.pem").write_bytes(key_to_pem(key_from_pem(certificate.key), b"sesame"))
+
+    answers, renewed = ["sesame"], make_certificate("127.0.0.1")
+    monkeypatch.setattr("getpass.getpass", lambda _prompt: answers.pop())
+    write_encrypted(make_certificate("127.0.0.1"))
+    port = await open_port()
+
+    write_encrypted(renewed)
+    await port.tls.reload()
+
+    assert await port.get_server_certificate() == renewed.chain
 
 
 async def test_requested_reload_takes_a_new_ca_but_never_opens_the_port(open_port, pem) -> None:
