@@ -96,12 +96,12 @@ def _iter_volume_effects(rights: Rights, scope: AccessScope, service: Service) -
         if owner and owner not in scope.stacks:
             yield (
                 f"mounts the volume {mount.Source} of the stack {owner}: nodes reject new tasks "
-                f"unless the scope {scope.Name} lists it in Volumes"
+                f"unless the scope {scope.Name} lists it in 'volumes'"
             )
         elif not label:
             yield (
                 f"mounts the volume {mount.Source}, which has no stack label: a node rejects new "
-                f"tasks if its volume is not the scope's, unless {scope.Name} lists it in Volumes"
+                f"tasks if its volume is not the scope's, unless {scope.Name} lists it in 'volumes'"
             )
 
 
@@ -118,8 +118,8 @@ def _iter_node_effects(view: View, scope: AccessScope, service: Service) -> Iter
             [node.display_name for node in nodes if not may_run_on(scope, node)]
         ):
             yield (
-                f"{state} on {names}, which the Nodes and Managers of the scope {scope.Name} "
-                f"exclude: {effect}"
+                f"{state} on {names}, which the keys 'nodes' and 'managers' of the scope "
+                f"{scope.Name} exclude: {effect}"
             )
 
 
@@ -132,7 +132,7 @@ def _iter_change_effects(
         if not may_refer(rights.scopes, stack, kind, name, owner):
             yield (
                 f"uses the {kind} {name}: its deployers cannot update it unless the scope "
-                f"{scope.Name} lists that in {kind.capitalize()}s"
+                f"{scope.Name} lists that in '{kind}s'"
             )
     for requirement in list_service_requirements(spec, stack, scope):
         if not _is_met(rights, stack, requirement):
@@ -142,7 +142,7 @@ def _iter_change_effects(
             )
     for key in iter_missing_limits(scope, spec):
         yield (
-            f"has no limit for the Quota.{key} of the scope {scope.Name}: its users cannot add "
+            f"has no limit for quota.{key.lower()} of the scope {scope.Name}: its users cannot add "
             "tasks without one"
         )
 
@@ -167,5 +167,5 @@ def _iter_vault_effects(view: View, scope: AccessScope) -> Iterator[str]:
         if source is not None and list_vault_requirements(source.path, scope):
             yield (
                 f"secret {secret.spec.Name} reads {source.path}: its deployers cannot rotate or "
-                f"change it unless the scope {scope.Name} lists that in VaultPaths"
+                f"change it unless the scope {scope.Name} lists that in 'vault-paths'"
             )

@@ -66,7 +66,7 @@ def test_own_volume_and_granted_entitlement_cause_no_warning(cluster):
 def test_quota_warns_of_a_service_without_a_limit(cluster):
     cluster.create("root", "shop_web", IN_SHOP)
     [warning] = list_impact(cluster.view, build_policy(Quota=Quota(Memory="1g")))
-    assert "has no limit for the Quota.Memory" in warning
+    assert "has no limit for quota.memory" in warning
 
 
 def test_secret_outside_the_vault_paths_is_named(cluster):
