@@ -67,7 +67,7 @@ class AuditLog:
     ) -> None:
         """Record the end of a request."""
         known = request.annotations
-        if known is None and result not in {AccessResult.REFUSED, AccessResult.REVOKED}:
+        if known is None and result is not AccessResult.REFUSED:
             return
         if isinstance(error, self._env.retried_errors):
             return

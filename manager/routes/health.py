@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
-from api.access.principal import PrincipalKind
 from api.errors import PermissionDenied
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
-from api.http.principals import get_principal
 from manager.cluster.metrics import render_metrics
 from manager.cluster.readiness import check_ready
 from manager.ports.metrics import MEDIA_TYPE
@@ -18,6 +18,9 @@ from manager.routes.stats import find_stats
 from manager.stats.metrics import render_usage_metrics
 
 router = APIRouter()
+
+HEALTH_PORT_KEY: Final = "is_on_health_port"
+"""Set in a scope's state if the request arrived on the health port."""
 
 
 @router.get("/health/live", openapi_extra=describe(dict[str, str]))
@@ -37,7 +40,7 @@ async def ready(env: Manager) -> JsonResponse:
 async def metrics(request: Request, env: Manager, cluster: Cluster) -> Response:
     """Return the metrics in Prometheus' format. The leader adds the cluster's resource usage."""
     # The health port has no login, so it shows everything. Other listeners filter.
-    if get_principal(request.scope).kind is not PrincipalKind.ANONYMOUS:
+    if HEALTH_PORT_KEY not in request.scope["state"]:
         cluster = restrict(cluster, request)
     if (rights := cluster.rights) is not None and not rights.allows_anywhere("inspect", "system"):
         raise PermissionDenied(f"{rights.user or 'the client'} lacks the right 'inspect system'")

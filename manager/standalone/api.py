@@ -43,6 +43,7 @@ from api.versions import (
     split_version,
 )
 from manager.ports.leadership import ApiRequest
+from manager.routes.health import HEALTH_PORT_KEY
 from manager.routes.local_call import serve_local
 from process.version import installed_version, revision
 
@@ -71,6 +72,7 @@ class HealthOnlyApp:
         is_allowed = scope["type"] == "http" and (
             scope["path"] in _HEALTH_PATHS and scope["method"] in {"GET", "HEAD"}
         )
+        scope["state"] = {**scope.get("state", {}), HEALTH_PORT_KEY: True}
         await (self._app if is_allowed else self._not_found)(scope, receive, send)
 
 

@@ -11,6 +11,7 @@ import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -57,12 +58,15 @@ class AuditedManager:
 
 
 @asynccontextmanager
-async def run_manager(files: ManagerProcess, **options: Any) -> AsyncIterator[AuditedManager]:
+async def run_manager(
+    files: ManagerProcess, *, has_fake_policy: bool = True, **options: Any
+) -> AsyncIterator[AuditedManager]:
     audit, ready, stop = FakeAuditLog(), asyncio.Event(), asyncio.Event()
     files.directory.mkdir(exist_ok=True)
     all_options = ManagerOptions(files.state, files.socket, files.address, files.address, **options)
+    access = audit.access if has_fake_policy else None
     running = asyncio.create_task(
-        wiring.run(all_options, InitConfig(), lambda _: ready.set(), stop, audit.access)
+        wiring.run(all_options, InitConfig(), lambda _: ready.set(), stop, access)
     )
     try:
         async with asyncio.timeout(60), race(asyncio.shield(running), ready.wait()):
@@ -178,6 +182,29 @@ async def test_only_the_manager_that_serves_a_request_checks_it(
         ]
         assert await get_author(leader.client, "web") == ME.name
         assert await leader.audit.take() == [("RevisionList", SYSTEM, "web", "succeeded")]
+
+
+async def test_anonymous_client_gets_metrics_only_at_the_health_port(
+    make_manager: MakeManager,
+) -> None:
+    files, ports = make_manager(), (free_port(), free_port())
+    async with run_manager(
+        files,
+        has_fake_policy=False,
+        peers=(files.address,),
+        hosts=(TcpAddress("127.0.0.1", ports[0]),),
+        health=f"127.0.0.1:{ports[1]}",
+    ) as manager:
+        async with asyncio.timeout(60):  # the leader must raise the schema first
+            while (await manager.client.post_json("/cluster/access", b"{}")).status != 200:  # noqa: ASYNC110
+                await asyncio.sleep(0.05)
+        statuses = []
+        for port in ports:
+            client = Client(files.socket)
+            client.open = partial(asyncio.open_connection, "127.0.0.1", port)
+            statuses.append((await client.request("GET", "/metrics")).status)
+
+    assert statuses == [403, 200]
 
 
 async def test_standalone_manager_checks_each_listener(

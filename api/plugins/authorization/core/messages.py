@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 from msgspec import Struct, field
 
+from api.access.credentials import hide_tokens
 from api.access.principal import SERVICE_PREFIX, Principal, PrincipalKind
 from api.versions import Version, format_version
 
@@ -75,7 +76,7 @@ def build_uri(raw_path: bytes | None, version: Version, path: str, query: bytes)
     has_version = raw_path is None or _VERSION_PREFIX.match(raw_path)
     prefix = f"/v{format_version(version)}" if has_version else ""
     suffix = f"?{query.decode('latin-1')}" if query else ""
-    return prefix + quote(path, safe=_SAFE_PATH_CHARACTERS) + suffix
+    return hide_tokens(prefix + quote(path, safe=_SAFE_PATH_CHARACTERS) + suffix)
 
 
 def select_headers(headers: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:

@@ -18,7 +18,8 @@ from starlette.types import Receive, Scope, Send
 
 from api.access.control import AccessControl
 from api.access.principal import SYSTEM, Principal, PrincipalKind
-from api.access.request import AccessRequest, OwnedObject
+from api.access.request import AccessRequest, AccessResult, OwnedObject
+from api.access.table import find_operation
 from api.audit import writer
 from api.audit.recorder import DAEMON, AuditEnv, AuditRecorder
 from api.errors import InvalidArgument, NotFound, NotModified, Unavailable
@@ -391,3 +392,11 @@ async def test_token_in_place_of_a_name_is_hidden(server: Server) -> None:
     await server.promote("skep_once_" + "a" * 64)
 
     assert server.pick("Object") == [("skep_once_hidden",)]
+
+
+async def test_revoked_stream_of_events_gets_no_record(server: Server) -> None:
+    operation, _ = find_operation("GET", "/events")
+
+    await server.recorder.record(AccessRequest(operation, ROOT), AccessResult.REVOKED, None)
+
+    assert server.read() == []

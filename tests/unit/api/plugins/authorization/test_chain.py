@@ -233,6 +233,12 @@ async def test_denied_response_never_reaches_the_client(daemon: Daemon, route: s
     assert [result for *_, result in await daemon.audit.take()] == ["refused"]
 
 
+async def test_token_in_place_of_an_id_is_hidden(daemon: Daemon) -> None:
+    await daemon.client.request("DELETE", "/cluster/access/credentials/skep_" + "a" * 64)
+
+    assert daemon.plugin.calls[0].fields["RequestUri"] == "/cluster/access/credentials/skep_hidden"
+
+
 async def test_plugin_learns_of_an_error_but_cannot_change_it(daemon: Daemon) -> None:
     daemon.plugin.decide = lambda call: {"Allow": call.method == "AuthZReq"}
 
