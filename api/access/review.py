@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import cache
 from typing import cast
 
 from msgspec import Struct
@@ -20,6 +21,13 @@ from api.types.access_status import AccessDecision, WhoAmI
 
 _SHARED_KINDS = ("node", "cluster", "system")
 """No stack owns these, so a right in any scope suffices."""
+_KINDS_CHECKED_IN_ROUTES = {
+    "reveal": "service container config volume",
+    "update": "service",
+    "use": "secret config network volume service claim",
+    "watch": "stack service task secret config network volume image node access",
+}
+"""By verb: the rights that no row of the table of operations names."""
 
 
 class AccessQuestion(Struct, frozen=True):
@@ -36,12 +44,22 @@ def parse_question(verb: str, kind: str, stack: str, entitlements: Iterable[str]
     kind = kind if kind in KINDS else kind.removesuffix("s")
     check_choice("verb", verb, VERBS)
     check_choice("kind", kind, KINDS)
+    if verb not in (verbs := list_verbs(kind)):
+        raise InvalidArgument(
+            f"no request needs the right '{verb} {kind}': the verbs of {kind} are "
+            f"{', '.join(verbs)}"
+        )
     names = list(entitlements)
     for name in names:
         check_choice("entitlement", name, Entitlement)
     return AccessQuestion(
         cast("Action", verb), cast("Resource", kind), stack, tuple(map(Entitlement, names))
     )
+
+
+def list_verbs(kind: str) -> list[str]:
+    """Return the verbs that some request needs on a kind."""
+    return [verb for verb in VERBS if _get_reaches(verb, kind)]
 
 
 def check_choice(noun: str, text: str, choices: Iterable[str]) -> None:
@@ -99,32 +117,51 @@ def describe_user(
         HasPolicy=source.get_policy() is not None,
         IsUnrestricted=rights is None,
         Grants=grants,
-        Rights={} if rights is None else _list_rights(rights),
+        Rights={} if rights is None else list_rights(rights),
     )
 
 
-def _list_rights(rights: Rights) -> dict[str, dict[str, list[str]]]:
-    """Return the verbs on each kind, by scope."""
+def list_rights(rights: Rights) -> dict[str, dict[str, list[str]]]:
+    """Return the verbs on each kind, by scope, without those that allow no request there."""
     scopes = {ALL: rights.cluster, **rights.by_scope}
     return {
         scope: {
             kind: verbs
             for kind in KINDS
-            if (verbs := [verb for verb in VERBS if (verb, kind) in permissions.rights])
+            if (
+                verbs := [
+                    verb
+                    for verb in VERBS
+                    if (verb, kind) in permissions.rights and _has_effect(verb, kind, scope)
+                ]
+            )
         }
         for scope, permissions in scopes.items()
         if permissions.rights
     }
 
 
+@cache
+def _get_reaches(verb: str, kind: str) -> frozenset[Reach]:
+    """Return the reaches of the requests that need a right."""
+    reaches = {row.reach for row in OPERATIONS if (row.action, row.resource) == (verb, kind)}
+    if kind in _KINDS_CHECKED_IN_ROUTES.get(verb, "").split():
+        reaches.add(Reach.FILTERED)
+    return frozenset(reaches - {Reach.SELF, Reach.PUBLIC})
+
+
+def _has_effect(verb: str, kind: str, scope: str) -> bool:
+    closed = {Reach.ADMIN} if scope == ALL else {Reach.ADMIN, Reach.CLUSTER}
+    return not _get_reaches(verb, kind) <= closed
+
+
 def _require(rights: Rights, question: AccessQuestion) -> None:
     verb, kind = question.verb, question.kind
-    reaches = {row.reach for row in OPERATIONS if (row.action, row.resource) == (verb, kind)}
-    reaches -= {Reach.SELF, Reach.PUBLIC}
+    reaches = _get_reaches(verb, kind)
     if reaches == {Reach.ADMIN}:
         raise AdminRequired(rights.user, f"'{verb} {kind}'")
     stacks = rights.get_stacks(verb, kind)
-    if reaches and reaches <= {Reach.ADMIN, Reach.CLUSTER}:
+    if reaches <= {Reach.ADMIN, Reach.CLUSTER}:
         candidates = [""]
     elif question.stack and kind not in _SHARED_KINDS:
         candidates = [question.stack]

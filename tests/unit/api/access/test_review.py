@@ -1,9 +1,20 @@
 """The answers of `skep auth can-i`."""
 
+import re
+from pathlib import Path
+
 import pytest
 
 from api.access.grants import GrantIndex
-from api.access.review import choose_rights, decide, parse_question
+from api.access.review import (
+    AccessQuestion,
+    choose_rights,
+    decide,
+    list_rights,
+    list_verbs,
+    parse_question,
+)
+from api.access.roles import KINDS
 from api.errors import InvalidArgument, PermissionDenied
 from tests.fakes.access import build_rights
 from tests.fakes.access_source import FakeAccessSource, build_policy
@@ -39,6 +50,38 @@ def test_right_that_only_administrators_can_use_is_denied_to_a_scope_admin():
 def test_unknown_verb_is_an_error_with_the_choices():
     with pytest.raises(InvalidArgument, match="unknown verb 'get': expected one of list, inspect"):
         parse_question("get", "service", "", [])
+
+
+@pytest.mark.parametrize("right", ["reveal secret", "exec service", "control node", "create stack"])
+def test_right_that_no_request_needs_is_an_error_with_the_verbs_of_its_kind(right):
+    with pytest.raises(InvalidArgument, match=f"no request needs the right '{right}'.* list, "):
+        parse_question(*right.split(), "", [])
+
+
+def test_listed_rights_are_exactly_those_that_are_answered_with_yes():
+    rights = build_rights(POLICY, "bob", "ops")
+    questions = [AccessQuestion(verb, kind, "blog") for kind in KINDS for verb in list_verbs(kind)]
+
+    listed = list_rights(rights)["blog"]
+
+    assert {(verb, kind) for kind, verbs in listed.items() for verb in verbs} == {
+        (question.verb, question.kind)
+        for question in questions
+        if decide(rights, question).IsAllowed
+    }
+
+
+def test_every_right_that_the_source_checks_can_be_asked_for():
+    check = re.compile(r'rights\.(?:allows|allows_anywhere|get_stacks|require)\("(\w+)", "(\w+)"')
+    root = Path(__file__).parents[4]
+    paths = (
+        path for part in ("agent", "engine", "manager") for path in (root / part).rglob("*.py")
+    )
+
+    checked = {right for path in paths for right in check.findall(path.read_text())}
+
+    assert ("use", "claim") in checked
+    assert [(verb, kind) for verb, kind in checked if verb not in list_verbs(kind)] == []
 
 
 def test_administrator_asks_for_a_user_with_the_stored_groups():
