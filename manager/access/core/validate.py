@@ -12,12 +12,13 @@ import msgspec
 from api.access.fields.mounts import check_host_paths
 from api.access.identity import ANONYMOUS_USER, CERTIFICATE_PREFIX, UNIX_PREFIX
 from api.access.repositories import check_pattern
-from api.access.review import check_choice
+from api.access.review import check_choice, list_verbs
 from api.access.roles import ALL, BUILT_IN_ROLES, KINDS, VERBS
 from api.access.scopes import MAX_STACK_NAME_LENGTH
 from api.errors import InvalidArgument
-from api.types.access import AccessPolicy, AccessRole, AccessScope, Grant
+from api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
 from manager.access.admission.core.limits import check_scope_limits
+from manager.access.logins.core.users import validate_name
 from manager.access.oidc.core.providers import validate_provider
 
 MAX_POLICY_BYTES: Final = 1 << 20
@@ -62,6 +63,8 @@ def validate_grants(policy: AccessPolicy, grants: Iterable[Grant]) -> None:
         subject = grant.User or grant.Group
         with _naming(f"grant to {subject[:64]!r}"):
             _check_subject(subject, prefixes)
+            if ":" not in subject:
+                validate_name("user" if grant.User else "group", subject)
             if grant.Group == ANONYMOUS_USER:
                 raise InvalidArgument(f"{ANONYMOUS_USER} is a user, not a group")
             if grant.Role not in roles:
@@ -111,10 +114,19 @@ def _check_role(role: AccessRole) -> None:
     if not role.Rules or not all(rule.Verbs and rule.Kinds for rule in role.Rules):
         raise InvalidArgument("it needs rules, each with verbs and kinds")
     for rule in role.Rules:
-        for verb in rule.Verbs:
-            check_choice("verb", verb, (*VERBS, ALL))
-        for kind in rule.Kinds:
-            check_choice("kind", kind, (*KINDS, ALL))
+        _check_rule(rule)
+
+
+def _check_rule(rule: RoleRule) -> None:
+    for kind in rule.Kinds:
+        check_choice("kind", kind, (*KINDS, ALL))
+    for verb in dict.fromkeys(rule.Verbs):
+        check_choice("verb", verb, (*VERBS, ALL))
+        kinds = [kind for kind in KINDS if verb in list_verbs(kind)]
+        if verb != ALL and {ALL, *kinds}.isdisjoint(rule.Kinds):
+            raise InvalidArgument(
+                f"{verb} applies to none of its rule's kinds, only to {', '.join(kinds)}"
+            )
 
 
 def _check_subject(subject: str, prefixes: list[str]) -> None:

@@ -53,7 +53,7 @@ def save_user(tx: Transaction, user: User) -> None:
 
 def create_user(tx: Transaction, user_id: str, spec: UserSpec) -> None:
     """Add a user who logs in with tokens. Errors: InvalidArgument, Conflict."""
-    _validate_name("user", spec.Name)
+    validate_name("user", spec.Name)
     if spec.Name == ANONYMOUS_USER:
         raise InvalidArgument(f"the name {ANONYMOUS_USER} is reserved for clients without a name")
     if find_user(tx, spec.Name) is not None:
@@ -96,11 +96,12 @@ def _normalize_groups(groups: Iterable[str]) -> list[str]:
     if len(unique) > MAX_GROUPS:
         raise InvalidArgument(f"a user can be in at most {MAX_GROUPS} groups")
     for group in unique:
-        _validate_name("group", group)
+        validate_name("group", group)
     return sorted(unique)
 
 
-def _validate_name(kind: str, name: str) -> None:
+def validate_name(kind: str, name: str) -> None:
+    """Check the name of a user or group of the cluster. Errors: InvalidArgument."""
     if not _NAME.fullmatch(name):
         raise InvalidArgument(
             f"invalid {kind} name {name[:200]!r}: use up to 63 lower-case letters, digits and the "
