@@ -66,6 +66,8 @@ def _move_to_own_bridge(
         elif has_bridge:
             endpoints[bridge] = replace(settings, Links=links or settings.Links)
     if next(iter(record.requested_endpoints)) == DEFAULT_BRIDGE or parse_links(host_config):
+        # Terraform replaces a container whose mode differs from the one that it has sent.
+        record = replace(record, requested_network_mode=host_config.NetworkMode)
         host_config = replace(host_config, NetworkMode=next(iter(endpoints), bridge), Links=None)
     return replace(
         record,

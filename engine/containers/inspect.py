@@ -114,7 +114,11 @@ def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerIn
         RestartCount=record.restart_count,
         ExecIDs=[exec_id for exec_id, instance in live.execs.items() if not instance.ended.is_set()]
         or None,
-        HostConfig=replace(record.host_config, Links=_render_links(env, record)),
+        HostConfig=replace(
+            record.host_config,
+            Links=_render_links(env, record),
+            NetworkMode=record.requested_network_mode or record.host_config.NetworkMode,
+        ),
         GraphDriver=DriverData("overlay2", {"ID": record.id, **driver_data}),
         Mounts=render_mount_points(env, record),
         Config=record.config,

@@ -21,7 +21,8 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     the name of each secret variable to the host file with its value.
 
     `owner` is the container's stack; None in the record of a release without owners. The networks
-    of a container with `is_confined` are checked at each start: see `confinement`.
+    of a container with `is_confined` are checked at each start: see `confinement`. If that has
+    replaced the `NetworkMode`, `requested_network_mode` is the original, which clients see.
     """
 
     id: str
@@ -50,6 +51,7 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     secret_env: dict[str, str] = field(default_factory=dict)
     owner: str | None = None
     is_confined: bool = False
+    requested_network_mode: str = ""
 
     @property
     def stack(self) -> str:

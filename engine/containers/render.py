@@ -68,5 +68,5 @@ def render_ports(record: ContainerRecord) -> list[Port]:
 
 
 def effective_network_mode(record: ContainerRecord) -> str:
-    """Return the effective network mode."""
-    return record.host_config.NetworkMode or "bridge"
+    """Return the network mode that clients see."""
+    return record.requested_network_mode or record.host_config.NetworkMode or "bridge"

@@ -107,6 +107,19 @@ async def test_each_scope_has_its_own_default_bridge(api):
     assert networks == [["web.bridge"], ["web.bridge"], ["shop.bridge"], ["bridge"]]
 
 
+@pytest.mark.parametrize("mode", ["bridge", "web.bridge"])
+async def test_container_on_its_scopes_bridge_shows_the_requested_network_mode(api, mode):
+    await api.run("alice", "first")
+    await api.run("alice", "app", HostConfig={"NetworkMode": mode})
+
+    inspected = await api.call("alice", "GET /containers/app/json")
+    rows = {row["Id"]: row for row in await api.call("alice", "GET /containers/json")}
+
+    assert list(inspected["NetworkSettings"]["Networks"]) == ["web.bridge"]
+    assert inspected["HostConfig"]["NetworkMode"] == mode
+    assert rows[inspected["Id"]]["HostConfig"]["NetworkMode"] == mode
+
+
 async def test_link_on_the_default_bridge_is_only_a_name(api):
     await api.run("bob", "db", Env=["PASSWORD=hunter2"])
 
