@@ -35,7 +35,8 @@ class LoginContext:
         """Locate the context. Errors: InvalidArgument if Docker would refuse its name."""
         if name == DEFAULT_CONTEXT or not _NAME.fullmatch(name):
             raise InvalidArgument(
-                f'a login cannot use the context "{name}": name one with --context'
+                f'a login cannot use the context "{name}": give --context a name of two or more '
+                'letters, digits and _ . + -, other than "default"'
             )
         self.name = name
         self._config_file = config_dir / "config.json"
