@@ -13,6 +13,8 @@ from pathlib import Path
 import pytest
 
 from api.formats import CLUSTER_SCHEMA
+from api.types.access import AccessPolicy, AccessScope, Grant
+from tests.integration.cluster.access import add_tls_ports, apply_policy, call_as_root, log_in
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import (
@@ -21,12 +23,13 @@ from tests.integration.cluster.releases import (
     UpgradableHost,
     unpack_release,
 )
-from tests.integration.cluster.services import create_service, load_busybox, wait_for_tasks
+from tests.integration.cluster.services import create_service, load_busybox, tasks, wait_for_tasks
 from tests.integration.cluster.steady_client import steady_load
 from tests.integration.cluster.swarm import (
     configs,
     create_swarm,
     leader_of,
+    nodes,
     wait_for_managers,
     wait_for_node_state,
 )
@@ -186,6 +189,8 @@ def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release
         assert _rollout(first) == ("paused", 50)
         wait_until(lambda: _schema(first) == CLUSTER_SCHEMA, "the new schema")
         first.docker(*CREATE_DAILY_JOB)
+        apply_policy(first, AccessPolicy())  # the rollout and the rotation end under a policy
+        wait_until(lambda: "administrator" in leader.skep("auth", "whoami"), "the policy", 60)
         first.skep("rollout", "promote", "web")
         (first.root / "token").write_text("second")
         first.skep("secret", "rotate", "token", str(first.root / "token"))
@@ -198,3 +203,52 @@ def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release
             return [read.stdout for read in reads] == ["second"]
 
         wait_until(has_new_secret, "the rotated secret", 60)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(600)
+def test_access_policy_reaches_a_worker_of_the_second_release_at_its_upgrade(
+    second_release: Path,
+) -> None:
+    """The worker runs a scope's tasks before and after; a volume of 0.2.0 has no owner."""
+
+    def build_policy(*volumes: str) -> AccessPolicy:
+        return AccessPolicy(
+            Scopes=[AccessScope(Name="shop", Volumes=[*volumes])],
+            Grants=[Grant(User="alice", Role="deployer", Scope="shop")],
+        )
+
+    with hosts_on_a_lan(2, partial(UpgradableHost, program=second_release)) as hosts:
+        create_swarm(hosts, managers=1, heartbeat=HEARTBEAT)
+        load_busybox(hosts)
+        manager, worker = hosts
+        stack = "com.docker.stack.namespace=shop"
+        create_service(
+            manager, "shop_db", "--no-resolve-image", "--constraint=node.role==worker",
+            f"--label={stack}", f"--container-label={stack}", "--mount=src=rows,dst=/rows",
+            "--restart-delay=1s", *SERVER,
+        )  # fmt: skip
+        wait_for_tasks(manager, "shop_db", 1)
+        add_tls_ports(hosts)
+        manager.change_release(None)
+        wait_for_managers(manager, 1)
+        wait_until(lambda: "0.2.0" not in nodes(manager)["host0"]["EngineVersion"], "its agent", 60)
+        wait_until(lambda: _schema(manager) == CLUSTER_SCHEMA, "the new schema")
+
+        change = call_as_root(manager, "POST", "/cluster/access", build_policy())
+        assert "not enforced on host1" in str(change["Warnings"])
+        assert "the volume rows, which has no stack label" in str(change["Warnings"])
+        alice = log_in(manager, "alice")
+        restart = ("service", "update", "--detach", "--force", "shop_db")
+        alice.docker(*restart)
+        assert wait_for_tasks(manager, "shop_db", 1)[0]["Spec"]["ForceUpdate"] == 1
+        before = container_ids([worker])
+
+        worker.change_release(None)
+
+        wait_until(lambda: "administrator" in worker.skep("auth", "whoami"), "the policy", 60)
+        assert alice.docker("ps", "-q", "--no-trunc", host=worker).stdout == before[0]
+        alice.docker(*restart)
+        wait_until(lambda: "owns nor lists" in str(tasks(manager, "shop_db")), "a rejection", 60)
+        apply_policy(manager, build_policy("rows"))
+        assert wait_for_tasks(manager, "shop_db", 1)[0]["Spec"]["ForceUpdate"] == 2
