@@ -21,7 +21,7 @@ _RESERVED_LABEL_PREFIXES: Final = (
 
 def get_listed_names(scope: AccessScope, kind: ListedKind) -> list[str]:
     """Return the names of the objects outside a scope that it may use."""
-    names: list[str] = getattr(scope, _get_key(kind))
+    names: list[str] = getattr(scope, f"{kind.capitalize()}s")
     return names
 
 
@@ -42,7 +42,7 @@ def check_reference(
     if not may_refer(scopes, stack, kind, name, owner):
         raise PermissionDenied(
             f"the stack {stack} lacks the right 'use {kind}' on {name}, which its scope neither "
-            f"owns nor lists in {_get_key(kind)}"
+            f"owns nor lists in '{kind}s'"
         )
 
 
@@ -53,7 +53,7 @@ def check_unlisted(scopes: ScopeIndex, kind: ListedKind, name: str) -> None:
     )
     if name.lower() in map(str.lower, names):  # managers ignore the case of names
         raise PermissionDenied(
-            f"a scope lists {name} in {_get_key(kind)}, so only an administrator may create it"
+            f"a scope lists {name} in '{kind}s', so only an administrator may create it"
         )
 
 
@@ -77,7 +77,3 @@ def check_shared_name(scopes: ScopeIndex, stack: str, name: str, network: str) -
 def is_reserved_label(key: str) -> bool:
     """Return whether only Skep may set a label on a node's objects, since programs trust it."""
     return key.startswith(_RESERVED_LABEL_PREFIXES)
-
-
-def _get_key(kind: ListedKind) -> str:
-    return f"{kind.capitalize()}s"

@@ -68,7 +68,7 @@ def test_listed_name_and_name_in_a_swarm_label_are_refused(teams):
         )
 
     teams.call(teams.env.store.update(set_label))
-    with refused("a scope lists shared in Secrets"):
+    with refused("a scope lists shared in 'secrets'"):
         teams.add_secret("alice", "shared")
     with refused("the swarm's use of secret CA"):
         teams.add_secret("alice", "CA", {"Data": make_certificate("vault.test").chain})
