@@ -10,12 +10,14 @@ from msgspec.structs import replace
 from api.access.grants import GrantIndex
 from api.access.rights import AdminRequired, Rights
 from api.access.roles import ADMIN, ALL
+from api.errors import PermissionDenied
 from api.types.access import AccessPolicy, Grant
 from manager.access.admission.core.contents import admit_content
 from manager.access.admission.core.networks import admit_cluster, admit_network
 from manager.access.admission.core.quota import check_quotas
 from manager.access.admission.core.review import Review
 from manager.access.admission.core.services import admit_service
+from manager.access.core.nodes import may_run_on
 from manager.access.core.state import get_access_policy
 from manager.core.objects.claim import Claim
 from manager.core.objects.owners import get_owner
@@ -66,6 +68,13 @@ def _admit_claim(review: Review, old: Claim | None, new: Claim | None) -> None:
     for owned in (old, *services):  # an administrator's service may have taken the name
         review.rights.require(
             "delete" if new is None else "update", "claim", get_owner(owned), old.name
+        )
+    scope = review.rights.get_scope(get_owner(old))
+    node = None if new is None else review.tx.nodes.get(new.node_id)
+    if scope is not None and node is not None and not may_run_on(scope, node):
+        raise PermissionDenied(
+            f"the keys 'nodes' and 'managers' of the scope {scope.Name} exclude the node "
+            f"{node.display_name}, so the slot {old.name} could not start there"
         )
     review.service_ids.update(service.id for service in services)
 

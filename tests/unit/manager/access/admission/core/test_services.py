@@ -10,7 +10,7 @@ from api.access.table import find_operation
 from api.types.assignments import Confinement
 from api.types.stacks import NAMESPACE_LABEL
 from manager.access.store import restrict_env
-from manager.claims.operations import release_claim
+from manager.claims.operations import move_claim, release_claim
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.revisions import roll_back_to_revision
@@ -182,6 +182,17 @@ def test_claims_stay_with_their_scope(teams):
         teams.call(release_claim(teams.env_of("alice"), "db.1"))
     teams.call(release_claim(teams.env_of("bob"), "db.1"))
     assert teams.create("alice", "db", *stateful).owner == "shop"
+
+
+def test_claim_moves_only_to_a_node_of_its_scope(teams):
+    teams.create("alice", "db", labels({"skep.stateful": "true"}), mount("volume", "data"))
+    teams.wait(5)
+    teams.change("alice", "db", replicas(0))
+    teams.wait(15)
+    teams.apply(Nodes=["node.id == w1"])
+    with refused("the keys 'nodes' and 'managers' of the scope shop exclude the node"):
+        teams.call(move_claim(teams.env_of("alice"), "db.1", "w2"))
+    teams.call(move_claim(teams.env_of("alice"), "db.1", "w1"))
 
 
 def test_claim_does_not_reach_a_foreign_service_of_its_name(teams):
