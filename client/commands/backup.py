@@ -9,7 +9,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
-from api.errors import InvalidArgument, Unavailable, Unsupported
+from api.errors import InvalidArgument, SkepError, Unavailable, Unsupported
 from client.command import Command
 from client.command_table import import_node_module
 from client.commands.backup_key import (
@@ -21,7 +21,7 @@ from client.commands.backup_key import (
 from client.connection.api_client import DEFAULT_TIMEOUT_S, connect, read_chunks
 from client.core.backup_folder import format_backup_name, select_backups_to_prune
 from client.exit_codes import ExitCode
-from client.output.terminal import print_lines
+from client.output.terminal import print_lines, print_warning
 from client.waiting import add_timeout_flag
 from process.atomic_files import fsync_paths
 
@@ -153,6 +153,12 @@ def _restore(args: argparse.Namespace) -> int:
     print_lines(
         [f"The cluster is restored with this node ({node_id}) as its only manager.", advice]
     )
+    with suppress(SkepError):  # most clusters have no policy, and the restore has succeeded anyway
+        api.get("/cluster/access", object)
+        print_warning(
+            "the access policy, users and credentials are those of the backup: apply your current "
+            "policy, and repeat any later `skep user revoke`, `skep user rm` and `skep token rm`"
+        )
     return ExitCode.OK
 
 

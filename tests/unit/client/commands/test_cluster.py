@@ -15,6 +15,7 @@ import pytest
 
 from client.main import main
 
+NO_POLICY = (404, b'{"message":"the cluster has no access policy"}')
 KEY = "SKEPBACKUP-1-abc"
 STATUS = {
     "ClusterID": "c1",
@@ -208,12 +209,30 @@ def test_failed_backup_keeps_previous_backup(manager: StubManager, tmp_path: Pat
 
 def test_restore_sends_the_files_path_and_its_key(manager: StubManager, tmp_path: Path) -> None:
     manager.responses["POST /cluster/restore"] = (200, b'"n1"')
+    manager.responses["GET /cluster/access"] = NO_POLICY
     (tmp_path / "k").write_text("SKEPBACKUP-1-abc\n")
 
     assert 0 == run(manager, "restore", str(tmp_path / "b"), "--key-file", str(tmp_path / "k"))
 
-    bodies = json.loads(manager.bodies[-1])
+    bodies = json.loads(manager.bodies[0])
     assert (str(tmp_path / "b"), "SKEPBACKUP-1-abc") == (bodies["Path"], bodies["Key"])
+
+
+@pytest.mark.parametrize(("policy", "warns"), [((200, b"{}"), True), (NO_POLICY, False)])
+def test_restore_of_a_policy_warns_of_undone_revocations(
+    manager: StubManager,
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
+    policy: tuple[int, bytes],
+    warns: bool,
+) -> None:
+    manager.responses["POST /cluster/restore"] = (200, b'"n1"')
+    manager.responses["GET /cluster/access"] = policy
+    (tmp_path / "k").write_text(KEY)
+
+    assert run(manager, "restore", "b", "--key-file", str(tmp_path / "k")) == 0
+
+    assert ("skep user revoke" in capsys.readouterr().err) == warns
 
 
 def test_connection_error_names_socket(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
