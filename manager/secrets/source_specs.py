@@ -28,13 +28,20 @@ async def complete_spec(env: ClusterEnv, spec: SecretSpec, current: Secret | Non
         return spec
     if spec.Data:
         raise InvalidSpec("a secret with a driver takes no data: remove the data or the driver")
-    if source.collect_labels is not None:
-        labels = {**spec.Labels, **source.collect_labels(spec)}
-        spec = replace(spec, Labels=labels, Driver=Driver(spec.Driver.Name))
+    spec = move_options_to_labels(spec)
     if current is not None and keeps_value(current, spec):
         return spec
     secret = Secret(id="", spec=spec, owner=_predict_owner(env, spec, current))
     return replace(spec, Data=await source.fetch(env, secret))
+
+
+def move_options_to_labels(spec: SecretSpec) -> SecretSpec:
+    """Return a spec as it is stored: built-in drivers' options are labels. Errors: InvalidSpec."""
+    source = find_source(Secret(id="", spec=spec))
+    if source is None or source.collect_labels is None or spec.Driver is None:
+        return spec
+    labels = {**spec.Labels, **source.collect_labels(spec)}
+    return replace(spec, Labels=labels, Driver=Driver(spec.Driver.Name))
 
 
 def _predict_owner(env: ClusterEnv, spec: SecretSpec, current: Secret | None) -> str:

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
 from api.access.principal import Principal
+from api.cluster_errors import InvalidSpec
 from api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SkepError, Unavailable
+from api.types.secrets import SecretSpec
 from api.types.stacks import (
     ABORTED_BY,
     NAMESPACE_LABEL,
@@ -29,7 +32,7 @@ from manager.core.objects.task import Task
 from manager.core.store.errors import ChangeTooLarge
 from manager.core.store.transaction import Transaction
 from manager.secrets.generate.core.settings import is_generated
-from manager.secrets.source_specs import complete_spec
+from manager.secrets.source_specs import complete_spec, move_options_to_labels
 from manager.stacks.apply import apply_snapshot, apply_spec
 from manager.stacks.changeset import Changeset, describe_fault
 from manager.stacks.core.admission import check_deadline, check_stack_spec
@@ -109,11 +112,15 @@ async def _try_without_requests(env: ClusterEnv, request: StackDeployRequest) ->
     stack = request.Spec
     if get_policy(env.store.view()) is None and not any(map(is_synced, stack.Secrets)):
         return
-    secrets = [
-        replace(secret, Data=b"-") if is_synced(secret) or is_generated(secret) else secret
-        for secret in stack.Secrets
-    ]
+    secrets = [*map(_complete_for_trial, stack.Secrets)]
     await _plan(env, replace(request, Spec=replace(stack, Secrets=secrets)), StackImages({}))
+
+
+def _complete_for_trial(spec: SecretSpec) -> SecretSpec:
+    """Return the result of `complete_spec`, but with a placeholder for a source's value."""
+    with suppress(InvalidSpec):  # the deploy reports it among the stack's faults
+        spec = move_options_to_labels(spec)
+    return replace(spec, Data=b"-") if is_synced(spec) or is_generated(spec) else spec
 
 
 async def _plan(env: ClusterEnv, request: StackDeployRequest, images: StackImages) -> StackPlan:

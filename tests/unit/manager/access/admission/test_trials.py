@@ -68,6 +68,21 @@ def test_refused_deploy_does_not_read_vault(teams):
     assert teams.view.secrets.find(name="shop").spec.Data == b'{"password":"x"}'
 
 
+@pytest.mark.parametrize("mode", ["synced", "leased"])
+def test_stack_with_driver_options_for_vault_can_be_deployed_again(teams, mode):
+    teams.leader.vault.values["secret/data/shop/db"] = {"password": "x"}
+    secrets = [
+        teams.build_secret("shop_key", vault("secret/data/shop/db")),
+        teams.build_secret("shop_db", vault("secret/data/shop/db", mode=mode)),
+    ]
+    teams.start_as("alice", teams.build("shop_web", V1), Secrets=secrets)
+    teams.wait(30)
+
+    response = teams.start_as("alice", teams.build("shop_web", V2), Secrets=secrets)
+
+    assert [change.Name for change in response.Changes] == ["shop_web"]
+
+
 @pytest.mark.parametrize(
     ("name", "registry_name"), [("blog_web", "reg.test"), ("shop_web", "x.test")]
 )
