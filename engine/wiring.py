@@ -255,7 +255,7 @@ def _create_volumes_env(
     current = settings.current
     disk = LocalVolumeDisk(current.data_root / "volumes", container_root_ids(current))
     resources.push_async_callback(disk.close)
-    pins = BindMountPinner(current.exec_root / "mounts")
+    pins = BindMountPinner(current.exec_root / "mounts", current.data_root)
     return VolumesEnv(VolumeStore(records), disk, events, clock, pins)
 
 

@@ -16,20 +16,22 @@ from typing import TypeVar
 
 from api.errors import Internal, InvalidArgument, NotFound
 from engine.adapters.openat2 import open_beneath, open_in_root
-from engine.adapters.volume_mount import unmount_all
+from engine.adapters.volume_mount import list_mount_points, unmount_all
 from process import linux
 from process.tasks import finish_in_thread
 
 T = TypeVar("T")
 
 _DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_KEPT_FLAGS = linux.MS_NOSUID | linux.MS_NODEV | linux.MS_NOEXEC  # statvfs(3) has the same bits
 
 
 class BindMountPinner:
-    """Implements `PinnedPaths`."""
+    """Implements `PinnedPaths`, with the mounts in `root`."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, data_root: Path) -> None:
         self._root = root
+        self._data_root = data_root
 
     async def pin(
         self, container_id: str, number: int, base: Path, subpath: str, *, is_root: bool = False
@@ -46,10 +48,22 @@ class BindMountPinner:
     async def pin_read_only(
         self, container_id: str, number: int, source: str, *, is_recursive: bool
     ) -> Path:
-        """Bind-mount a host path read-only, and return the mount point."""
-        target = self._root / container_id / str(number)
-        await _run_in_thread(lambda: _pin_read_only(source, target, is_recursive=is_recursive))
-        return target
+        """Bind-mount a host path read-only, and return the mount point.
+
+        A path that contains the daemon's own mounts is returned as it is. Its copy would keep them
+        busy, and each pin would multiply all earlier ones.
+        """
+
+        def pin() -> Path:
+            real_source = os.path.realpath(source)
+            roots = (self._root.resolve(), self._data_root.resolve())
+            if any(root.is_relative_to(real_source) for root in roots):
+                return Path(source)
+            target = self._root / container_id / str(number)
+            _pin_read_only(source, target, is_recursive=is_recursive)
+            return target
+
+        return await _run_in_thread(pin)
 
     async def create_mount_point(self, container_id: str, number: int) -> Path:
         """Return a new empty directory to use as a mount point."""
@@ -89,21 +103,30 @@ def _pin(base: Path, subpath: str, target: Path, *, is_root: bool) -> None:
 
 
 def _pin_read_only(source: str, target: Path, *, is_recursive: bool) -> None:
+    """Mount a copy as a slave, so that its unmount does not propagate to the host's submounts."""
     flags = linux.OPEN_TREE_CLONE | os.O_CLOEXEC | (linux.AT_RECURSIVE if is_recursive else 0)
     tree = linux.open_tree(linux.AT_FDCWD, source, flags)
     try:
         _recreate_mount_point(target, is_file=not stat.S_ISDIR(os.fstat(tree).st_mode))
-        # As a slave, the copy's unmount does not propagate to the host's submounts.
-        linux.mount_setattr(tree, linux.MOUNT_ATTR_RDONLY, linux.MS_SLAVE)
-        linux.move_mount(tree, str(target))
-    except OSError as error:
-        if error.errno != errno.ENOSYS:
-            raise
-        # Before Linux 5.12, submounts would stay writable, so they are left out.
-        linux.mount(source, target, "", linux.MS_BIND, "")
-        linux.mount("", target, "", linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY, "")
+        try:
+            linux.mount_setattr(tree, linux.MOUNT_ATTR_RDONLY, linux.MS_SLAVE)
+        except OSError as error:
+            if error.errno != errno.ENOSYS:
+                raise
+            linux.move_mount(tree, str(target))
+            _remount_read_only(target.resolve())
+        else:
+            linux.move_mount(tree, str(target))
     finally:
         os.close(tree)
+
+
+def _remount_read_only(target: Path) -> None:
+    """Change a tree mount by mount, since Linux before 5.12 has no mount_setattr(2)."""
+    linux.mount(None, target, None, linux.MS_SLAVE | linux.MS_REC, None)
+    for path in list_mount_points(target):
+        flags = os.statvfs(path).f_flag & _KEPT_FLAGS | linux.MS_RDONLY
+        linux.mount(None, path, None, linux.MS_REMOUNT | linux.MS_BIND | flags, None)
 
 
 def _open(base: Path, subpath: str, *, is_root: bool) -> int:

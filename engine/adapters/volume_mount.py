@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 from pathlib import Path
 
 from engine.core.volume import MS_BIND, MountPlan
@@ -44,9 +45,14 @@ def unmount_all(target: Path) -> None:
 
 def is_mounted(target: Path) -> bool:
     """Return whether something is mounted on exactly this directory."""
-    escaped = _escape_for_mountinfo(str(target))
+    return target in list_mount_points(target)
+
+
+def list_mount_points(directory: Path) -> list[Path]:
+    """Return the mount points at and below a directory, whose path must have no symlinks."""
     with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as mountinfo:
-        return any(line.split(" ", 5)[4] == escaped for line in mountinfo)
+        paths = [_unescape(line.split(" ", 5)[4]) for line in mountinfo]
+    return [Path(path) for path in paths if f"{path}/".startswith(f"{directory}/")]
 
 
 def _mount(device: str, target: Path, fstype: str, flags: int, data: str) -> None:
@@ -59,8 +65,6 @@ def _mount(device: str, target: Path, fstype: str, flags: int, data: str) -> Non
         raise OSError(error.errno, error.strerror) from error
 
 
-def _escape_for_mountinfo(path: str) -> str:
-    """Escape a path as mountinfo does: octal for space, tab, newline and backslash."""
-    for character in ("\\", " ", "\t", "\n"):
-        path = path.replace(character, f"\\{ord(character):03o}")
-    return path
+def _unescape(path: str) -> str:
+    """Decode a path of mountinfo, which has space, tab, newline and backslash in octal."""
+    return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), path)

@@ -142,7 +142,7 @@ async def create(
             record, owner=find_labelled_stack(request.Labels) if owner is None else owner
         )
         if admission is not None:
-            record = admission.adjust(record)
+            record = admission.adjust(replace(record, is_restricted=True))
             admission.check(record)
         warnings += await _prepare_bind_sources(env, record.mounts)
         trust_warnings += await _check_image_mounts(env, record.mounts)

@@ -42,12 +42,16 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
 
     A subpath of a volume or image is pinned by a bind mount until `release_mounts`. Otherwise
     another container could swap it for a symlink before the runtime mounts it (TOCTOU).
+
+    A read-only bind of an untrusted container is pinned read-only. runc makes a mount read-only by
+    looking up its destination again, and the container's symlinks can lead that to another mount.
+
     Errors:  NotFound, InvalidArgument (a subpath that is missing or escapes), Internal.
     """
     sources: dict[str, str] = {}
     for index, mount in enumerate(record.mounts):
         match mount.kind:
-            case "bind" if mount.pin_read_only:
+            case "bind" if _is_strictly_read_only(mount) and _is_untrusted(env, record):
                 pinned = await env.volumes.pins.pin_read_only(
                     record.id, index, mount.source, is_recursive=not mount.non_recursive
                 )
@@ -69,22 +73,30 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
 
 
 async def pin_init(env: ContainersEnv, record: ContainerRecord, path: str) -> str:
-    """Return the source for the init program's mount, pinned read-only under an access policy.
+    """Return the source for the mount of the init program, which is a file of the host.
 
-    The program is a file of the host, so it needs the protection that `confinement.confine` gives.
+    Under a policy, users of the whole cluster can also change an administrator's container.
     """
-    if not path or not (record.is_confined or env.scopes.get_policy()):
+    if not path or not (record.is_restricted or env.scopes.get_policy()):
         return path
     return str(await env.volumes.pins.pin_read_only(record.id, _INIT_PIN, path, is_recursive=False))
 
 
 async def release_mounts(env: ContainersEnv, record: ContainerRecord) -> None:
     """Undo the mounts of `resolve_sources` and `pin_init`. Idempotent. Errors: Internal."""
-    may_have_init = record.host_config.Init is True or env.settings.current.init
-    if may_have_init or any(
-        mount.subpath or mount.pin_read_only or mount.kind == "image" for mount in record.mounts
-    ):
-        await env.volumes.pins.release(record.id)
+    await env.volumes.pins.release(record.id)  # the policy may have changed since the start
+
+
+def _is_strictly_read_only(mount: MountRecord) -> bool:
+    """Return whether a bind lets the container change nothing, neither files nor mounts."""
+    is_shared = mount.propagation in {"shared", "rshared"}
+    return mount.read_only and not mount.shallow_read_only and not is_shared
+
+
+def _is_untrusted(env: ContainersEnv, record: ContainerRecord) -> bool:
+    """Return whether a restricted user may have chosen the container's files."""
+    scopes = env.scopes.get_index()
+    return record.is_restricted or (scopes is not None and record.stack in scopes.by_stack)
 
 
 async def _pin_subpath(

@@ -23,6 +23,7 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     `owner` is the container's stack; None in the record of a release without owners. The networks
     of a container with `is_confined` are checked at each start: see `confinement`. If that has
     replaced the `NetworkMode`, `requested_network_mode` is the original, which clients see.
+    With `is_restricted`, a restricted user may have chosen its image.
     """
 
     id: str
@@ -52,6 +53,7 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     owner: str | None = None
     is_confined: bool = False
     requested_network_mode: str = ""
+    is_restricted: bool = False
 
     @property
     def stack(self) -> str:

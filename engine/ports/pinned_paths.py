@@ -28,7 +28,7 @@ class PinnedPaths(Protocol):
     async def pin_read_only(
         self, container_id: str, number: int, source: str, *, is_recursive: bool
     ) -> Path:
-        """Mount a host path read-only, and return the mount's path. Errors: Internal."""
+        """Mount a host path read-only, and return the path for the runtime. Errors: Internal."""
 
     async def create_mount_point(self, container_id: str, number: int) -> Path:
         """Return a new empty directory to use as a mount point. Errors: Internal."""

@@ -90,7 +90,8 @@ async def create_container(
         spec,
         query.text("name"),
         platform=query.text("platform") if version >= PLATFORM_SINCE else "",
-        shallow_read_only=version < RECURSIVE_READ_ONLY_SINCE,
+        # A scope's read-only host paths allow no writable submounts, whatever the client.
+        shallow_read_only=version < RECURSIVE_READ_ONLY_SINCE and not guard,
         owner=guard.choose_owner(spec, query.text("name")) if guard else None,
         admission=guard.admission if guard else None,
     )

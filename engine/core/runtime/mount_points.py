@@ -47,7 +47,6 @@ class MountRecord(Struct, frozen=True, kw_only=True):
     read_only:            applies to submounts too, if the kernel supports that (Linux 5.12).
     shallow_read_only:    submounts stay writable (`ReadOnlyNonRecursive`).
     deep_read_only:       submounts must be read-only (`ReadOnlyForceRecursive`).
-    pin_read_only:        the runtime gets a source that is already read-only.
     options:              tmpfs options, as for mount(8).
     copy_up:              populate an empty volume with the image's files.
     make_source:          create a missing host directory, as `-v` does.
@@ -79,7 +78,6 @@ class MountRecord(Struct, frozen=True, kw_only=True):
     hidden: bool = False
     default_propagation: bool = False
     link: str = ""
-    pin_read_only: bool = False
 
 
 class HiddenFile(Struct, frozen=True):

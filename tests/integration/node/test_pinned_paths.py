@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import errno
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
 
 from api.errors import InvalidArgument, NotFound
 from engine.adapters.pinned_paths import BindMountPinner
+from process import linux
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
@@ -17,7 +19,7 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 @pytest.fixture
 async def pins(tmp_path: Path) -> AsyncIterator[BindMountPinner]:
     """Yield the path pinner, and release the container's pins afterwards."""
-    paths = BindMountPinner(tmp_path / "mounts")
+    paths = BindMountPinner(tmp_path / "mounts", tmp_path / "lib/data")
     yield paths
     await paths.release("c1")
 
@@ -90,3 +92,46 @@ async def test_file_can_be_pinned_and_release_is_idempotent(
     assert (pinned, content) == (again, "hi")
     assert await pins.list_ids() == set()
     assert str(tmp_path) not in _read_mountinfo()
+
+
+@pytest.fixture
+def source(tmp_path: Path) -> Iterator[Path]:
+    """Yield a shared mount with a submount."""
+    path = tmp_path / "source"
+    for directory in (path, path / "sub mount"):
+        directory.mkdir()
+        linux.mount("pinned", directory, "tmpfs", linux.MS_NOEXEC, None)
+        linux.mount(None, directory, None, linux.MS_SHARED, None)
+    yield path
+    linux.umount2(path, linux.MNT_DETACH)
+
+
+@pytest.mark.parametrize("has_mount_setattr", [True, False])
+async def test_read_only_pin_covers_submounts_and_leaves_the_source_alone(
+    pins: BindMountPinner, source: Path, monkeypatch: pytest.MonkeyPatch, *, has_mount_setattr: bool
+) -> None:
+    def fail(*_: int) -> None:
+        raise OSError(errno.ENOSYS, "as before Linux 5.12")
+
+    if not has_mount_setattr:
+        monkeypatch.setattr(linux, "mount_setattr", fail)
+    (source / "sub mount/file").touch()
+    expected = os.ST_RDONLY | os.ST_NOEXEC
+
+    pinned = await pins.pin_read_only("c1", 0, str(source), is_recursive=True)
+    flags = [os.statvfs(path).f_flag & expected for path in (pinned, pinned / "sub mount/file")]
+    await pins.release("c1")
+
+    assert flags == [expected, expected]
+    (source / "sub mount/file").unlink()
+
+
+async def test_path_with_the_daemons_mounts_is_not_pinned(
+    pins: BindMountPinner, tmp_path: Path
+) -> None:
+    """Under a shared mount, four pins of their own parent would make 1,806 mounts."""
+    (tmp_path / "lib").mkdir()
+    (tmp_path / "link").symlink_to(tmp_path)
+
+    for path in (tmp_path, tmp_path / "link", tmp_path / "lib"):
+        assert await pins.pin_read_only("c1", 0, str(path), is_recursive=True) == path

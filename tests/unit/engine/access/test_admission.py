@@ -5,9 +5,8 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from api.types.containers import (
-    Mount,
-)
+from api.types.assignments import Confinement
+from api.types.containers import Mount
 from engine.core.runtime.mount_points import HiddenFile
 from tests.fakes.node import settled
 from tests.fakes.node_api import STACK_LABEL, NodeApi
@@ -82,10 +81,13 @@ async def test_harmless_fields_and_the_scopes_own_paths_and_ports_need_no_entitl
     assert api.env.store.get(container_id).state.is_running
 
 
-async def test_old_api_version_makes_a_read_only_path_count_as_writable(api):
+async def test_old_api_version_leaves_no_submount_of_a_read_only_path_writable(api):
     body = {"Image": "busybox", "HostConfig": {"Binds": ["/etc/ssl/certs:/certs:ro"]}}
 
-    assert "host-paths" in await api.refuse("alice", "POST /v1.43/containers/create", body)
+    response = await api.call("alice", "POST /v1.43/containers/create", body)
+
+    [mount] = api.env.store.get(response["Id"]).mounts
+    assert (mount.read_only, mount.shallow_read_only) == (True, False)
 
 
 async def test_host_config_in_its_legacy_places_has_no_effect(api):
@@ -240,11 +242,36 @@ async def test_anonymous_volume_needs_the_entitlements_of_its_container(api):
     await api.create("erin", "backup", HostConfig=host_config)
 
 
-async def test_init_program_and_read_only_host_paths_are_pinned_while_a_container_runs(api):
-    host_config = {"Init": True, "Binds": ["/etc/ssl/certs:/certs:ro", "/srv/web:/www:ro"]}
-    container_id = await api.run("alice", "app", HostConfig=host_config)
+@pytest.mark.parametrize(
+    ("user", "labels", "pinned_paths"),
+    [
+        ("alice", {}, ["/etc/ssl/certs"]),
+        ("root", {STACK_LABEL: "web"}, ["/etc/ssl/certs"]),
+        ("root", {}, []),
+    ],
+)
+async def test_init_and_read_only_binds_are_pinned_while_a_container_runs(
+    api, user, labels, pinned_paths
+):
+    host_config = {"Init": True, "Binds": ["/etc/ssl/certs:/certs:ro", "/srv/web:/www"]}
+    container_id = await api.run(user, "app", Labels=labels, HostConfig=host_config)
     pins = api.env.volumes.pins.held
 
-    assert set(pins[container_id].values()) == {"/etc/ssl/certs", api.env.files.find_init_binary()}
-    await api.call("alice", "DELETE /containers/app?force=1")
+    assert [*pins[container_id].values()] == [*pinned_paths, api.env.files.find_init_binary()]
+    api.source.policy = None
+    await api.call("root", "DELETE /containers/app?force=1")
     assert pins == {}
+
+
+async def test_without_a_policy_only_tasks_of_limited_sockets_are_pinned(api):
+    api.source.policy = None
+    host_config = {"Init": True, "Binds": ["/etc/ssl/certs:/certs:ro"], "NetworkMode": "none"}
+    task_ids = [
+        await create_task(api, confinement=confinement, **host_config)
+        for confinement in (Confinement.NONE, Confinement.STACK)
+    ]
+
+    for task_id in task_ids:
+        await api.call("root", f"POST /containers/{task_id}/start")
+
+    assert [len(api.env.volumes.pins.held.get(task_id, ())) for task_id in task_ids] == [0, 2]
