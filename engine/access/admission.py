@@ -23,7 +23,7 @@ from engine.access.holdings import (
     list_joined_ids,
 )
 from engine.access.names import check_own_labels, is_foreign_label
-from engine.containers.confinement import check_endpoint, confine
+from engine.containers.confinement import check_endpoint, confine, drop_short_alias
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.links import parse_links
@@ -58,7 +58,14 @@ class UserAdmission:
             mounts=[mount for mount in record.mounts if not mount.hidden],
             is_confined=scope is not None,
         )
-        return record if scope is None else confine(self.env, record, scope)
+        if scope is None:
+            return record
+        endpoints = {
+            ref: drop_short_alias(self.env, record, scope, ref, settings)
+            for ref, settings in record.requested_endpoints.items()
+        }
+        record = replace(record, endpoints=endpoints, requested_endpoints=endpoints)
+        return confine(self.env, record, scope)
 
     def check(self, record: ContainerRecord) -> None:
         """Check the container's references and entitlements. Errors: PermissionDenied."""

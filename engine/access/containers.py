@@ -25,7 +25,7 @@ from engine.access.admission import UserAdmission
 from engine.access.core.fields import EXEC_RULES, UPDATE_RULES
 from engine.access.holdings import list_holdings
 from engine.access.names import check_not_an_id, choose_new_owner
-from engine.containers.confinement import check_endpoint, fetch_network
+from engine.containers.confinement import check_endpoint, drop_short_alias, fetch_network
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_instance import get_instance
 from engine.containers.record import ContainerRecord
@@ -126,8 +126,10 @@ class ContainerGuard:
         self.check_entry(container.id)
         network = await fetch_network(self.env, container, ref)
         settings = request.EndpointConfig or EndpointSettings()
+        if scope := self.rights.get_scope(container.stack):
+            settings = drop_short_alias(self.env, container, scope, network.id, settings)
         self.admission.check_network(self.env.store.get(container.id), network, settings)
-        return network.id, replace(request, Container=container.id)
+        return network.id, replace(request, Container=container.id, EndpointConfig=settings)
 
     def resolve_disconnect(self, request: NetworkDisconnectRequest) -> NetworkDisconnectRequest:
         """Check the container that leaves a network, and return the request with its id."""

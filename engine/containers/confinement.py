@@ -1,4 +1,4 @@
-"""Keep a scope's containers within the networks and host paths that the scope may use.
+"""Keep a scope's containers on the networks that the scope may use.
 
 A container's record names its networks, and a name can pass to another scope while the container is
 stopped. Every start therefore checks the networks again, and then uses their ids.
@@ -6,13 +6,13 @@ stopped. Every start therefore checks the networks again, and then uses their id
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 
 from msgspec.structs import replace
 
-from api.access.fields.mounts import is_read_only_path
-from api.access.fields.references import check_reference, check_shared_name
+from api.access.fields.references import check_reference
 from api.access.scopes import ScopeIndex
 from api.errors import PermissionDenied
 from api.types.access import AccessScope
@@ -20,6 +20,7 @@ from api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkCrea
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.links import parse_links
+from engine.core.containers.names import is_random_name
 from engine.networks.connect import ensure_network_known
 from engine.networks.create import NetworkExists
 from engine.networks.create import create as create_network
@@ -28,33 +29,15 @@ from engine.networks.record import NetworkRecord
 from engine.settings import NO_BRIDGE
 
 _BRIDGE_SUFFIX = ".bridge"
+_COMPOSE_SERVICE_LABEL = "com.docker.compose.service"
+# The default host names, and the name of a container while Compose recreates it.
+_GENERATED_NAME = re.compile(r"buildkitsandbox|[0-9a-f]{12}(_[\w-]+)?")
 
 
 def confine(env: ContainersEnv, record: ContainerRecord, scope: AccessScope) -> ContainerRecord:
-    """Pin a scope's read-only host paths, and give the container the scope's bridge.
-
-    runc makes a mount read-only by looking up its destination again. With symbolic links, an image
-    can make that lookup find another mount, which leaves the host path writable.
-    """
-    mounts = [
-        replace(mount, pin_read_only=True)
-        if mount.kind == "bind"
-        and mount.read_only
-        and not mount.shallow_read_only
-        and is_read_only_path(scope, mount.source)
-        else mount
-        for mount in record.mounts
-    ]
-    record = replace(record, mounts=mounts)
-    if DEFAULT_BRIDGE in record.requested_endpoints and DEFAULT_BRIDGE not in scope.Networks:
-        return _move_to_own_bridge(env, record, scope)
-    return record
-
-
-def _move_to_own_bridge(
-    env: ContainersEnv, record: ContainerRecord, scope: AccessScope
-) -> ContainerRecord:
     """Replace the default bridge, which all scopes would share, with the scope's own bridge."""
+    if DEFAULT_BRIDGE not in record.requested_endpoints or DEFAULT_BRIDGE in scope.Networks:
+        return record
     host_config = record.host_config
     has_bridge = env.settings.current.bridge != NO_BRIDGE
     bridge = scope.stacks[0] + _BRIDGE_SUFFIX if has_bridge else "none"
@@ -120,8 +103,40 @@ def check_endpoint(
         raise PermissionDenied(
             f"only an administrator may choose an address on the shared network {network.name}"
         )
-    for name in (record.name, record.config.Hostname, *(settings.Aliases or ())):
-        check_shared_name(scopes, record.stack, name, network.name)
+    if network.name == DEFAULT_BRIDGE:  # it has no DNS
+        return
+    own_name = "" if record.is_task else record.name  # a task's name ends with its id
+    for name in filter(None, (own_name, record.config.Hostname, *(settings.Aliases or ()))):
+        _check_shared_name(scopes, record.stack, name, network.name)
+
+
+def _check_shared_name(scopes: ScopeIndex, stack: str, name: str, network: str) -> None:
+    """Allow only names that the scope has reserved: any other may be in use on another network."""
+    if reserving_stack := scopes.find_reserving_stack(name):
+        is_allowed = scopes.by_stack[reserving_stack] is scopes.by_stack[stack] and "." not in name
+    else:
+        is_allowed = is_random_name(name) or bool(_GENERATED_NAME.fullmatch(name))
+    if not is_allowed:
+        raise PermissionDenied(
+            f"the name {name[:100]} could hide another scope's service or a domain on the shared "
+            f"network {network}: begin it with {stack}_, and use no dots"
+        )
+
+
+def drop_short_alias(
+    env: ContainersEnv,
+    record: ContainerRecord,
+    scope: AccessScope,
+    ref: str,
+    settings: EndpointSettings,
+) -> EndpointSettings:
+    """Drop the alias that Compose always adds, such as `db` for `web-db-1`, on a shared network."""
+    network = env.networks.store.find(ref)
+    is_shared = ref in scope.Networks if network is None else network.stack not in scope.stacks
+    short_name = (record.config.Labels or {}).get(_COMPOSE_SERVICE_LABEL)
+    if not is_shared or not settings.Aliases:
+        return settings
+    return replace(settings, Aliases=[alias for alias in settings.Aliases if alias != short_name])
 
 
 async def _create_missing_bridge(env: ContainersEnv, record: ContainerRecord, ref: str) -> None:

@@ -76,11 +76,6 @@ def list_bind_requirements(
     return require_if(not is_allowed, field, Entitlement.HOST_PATHS)
 
 
-def is_read_only_path(scope: AccessScope, source: str) -> bool:
-    """Return whether a scope's `HostPaths` list a path with `:ro`."""
-    return (PurePosixPath(source), False) in map(_parse_host_path, scope.HostPaths)
-
-
 def list_volume_requirements(
     driver: str, options: Mapping[str, str], scope: AccessScope | None, field: str
 ) -> list[Requirement]:

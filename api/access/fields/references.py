@@ -57,23 +57,6 @@ def check_unlisted(scopes: ScopeIndex, kind: ListedKind, name: str) -> None:
         )
 
 
-def check_shared_name(scopes: ScopeIndex, stack: str, name: str, network: str) -> None:
-    """Refuse a DNS name on a shared network that could capture the traffic of other scopes.
-
-    These are names that another scope has reserved, and domain names. Errors: PermissionDenied.
-    """
-    reserving_stack = scopes.find_reserving_stack(name)
-    if reserving_stack:
-        is_allowed = scopes.by_stack[reserving_stack] is scopes.by_stack.get(stack)
-    else:
-        is_allowed = "." not in name
-    if not is_allowed:
-        raise PermissionDenied(
-            f"the name {name} on the shared network {network} could hide another scope's "
-            f"service or a domain: begin it with {stack}_"
-        )
-
-
 def is_reserved_label(key: str) -> bool:
     """Return whether only Skep may set a label on a node's objects, since programs trust it."""
     return key.startswith(_RESERVED_LABEL_PREFIXES)

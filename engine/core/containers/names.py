@@ -57,3 +57,9 @@ def random_name(randbelow: Callable[[int], int], attempt: int = 0) -> str:
     """
     name = f"{_ADJECTIVES[randbelow(len(_ADJECTIVES))]}_{_NOUNS[randbelow(len(_NOUNS))]}"
     return name if attempt < 3 else f"{name}{randbelow(10 ** min(attempt - 1, 9))}"
+
+
+def is_random_name(name: str) -> bool:
+    """Return whether `random_name` may have returned a name."""
+    adjective, _, noun = name.rstrip("0123456789").partition("_")
+    return adjective in _ADJECTIVES and noun in _NOUNS

@@ -66,7 +66,7 @@ async def test_scope_sees_its_own_listed_and_predefined_networks(api):
 
 async def test_inspect_hides_other_scopes_containers(api):
     await create_networks(api)
-    own_id = await api.run("alice", "app", **on_network("proxy"))
+    own_id = await api.run("alice", "web-app", **on_network("proxy"))
     await api.run("root", "traefik", **on_network("proxy"))
 
     assert list((await api.call("alice", "GET /networks/proxy"))["Containers"]) == [own_id]
@@ -133,7 +133,9 @@ async def test_link_on_the_default_bridge_is_only_a_name(api):
 @pytest.mark.parametrize(
     "settings",
     [
+        {"Aliases": ["db"]},
         {"Aliases": ["shop_db"]},
+        {"Aliases": ["web.example.com"]},
         {"Aliases": ["tasks.shop_db"]},
         {"Aliases": ["api.example.com"]},
         {"MacAddress": "02:00:00:00:00:01"},
@@ -149,11 +151,33 @@ async def test_shared_network_allows_no_foreign_names_or_addresses(api, settings
     await api.create("alice", "app", **on_network("front", **settings))
 
 
-async def test_rename_cannot_take_a_domain_on_a_shared_network(api):
+async def test_container_needs_a_reserved_or_generated_name_on_a_shared_network(api):
     await create_networks(api)
-    await api.run("alice", "app", **on_network("proxy", Aliases=["api", "web_api"]))
+    await api.run("alice", "cache")
+    for name in ("", "web-app", "0123456789ab_web-app"):
+        await api.run("alice", name, **on_network("proxy", Aliases=["blog_api"]))
 
-    await api.refuse("alice", "POST /containers/app/rename?name=api.example.com")
+    reasons = [
+        await api.refuse_container("alice", "db", **on_network("proxy")),
+        await api.refuse_container("alice", Hostname="db", **on_network("proxy")),
+        await api.refuse("alice", "POST /containers/web-app/rename?name=db"),
+        await api.refuse("alice", "POST /networks/proxy/connect", {"Container": "cache"}),
+    ]
+
+    assert [reason for reason in reasons if "begin it with web_" not in reason] == []
+
+
+async def test_short_name_of_a_compose_service_resolves_only_on_own_networks(api):
+    await create_networks(api)
+    labels, settings = {"com.docker.compose.service": "db"}, {"Aliases": ["db"]}
+
+    for name, first, second in (("web-db-1", "proxy", "front"), ("web-db-2", "front", "proxy")):
+        db_id = await api.run("alice", name, Labels=labels, **on_network(first, **settings))
+        body = {"Container": name, "EndpointConfig": settings}
+        await api.call("alice", f"POST /networks/{second}/connect", body)
+
+        endpoints = api.env.store.get(db_id).endpoints
+        assert [name for name in endpoints if "db" in endpoints[name].DNSNames] == ["front"]
 
 
 async def test_start_refuses_a_network_whose_name_has_passed_to_another_scope(api):
