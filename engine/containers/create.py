@@ -6,56 +6,34 @@ import dataclasses
 import secrets
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
-from itertools import filterfalse
 from typing import Protocol
 
 import structlog
-from msgspec import convert, to_builtins
 from msgspec.structs import replace
 
 from api.data_root import data_root_hint
-from api.errors import Conflict, InvalidArgument, NoSuchContainer, NoSuchImage, SkepError
-from api.ids import new_id, short_id
+from api.errors import Conflict, InvalidArgument, SkepError
+from api.ids import new_id
 from api.types.containers import (
-    ContainerConfig,
     ContainerCreateRequest,
     ContainerCreateResponse,
-    HostConfig,
-    LogConfig,
 )
-from engine.containers.api_socket import redirect_docker_socket
-from engine.containers.endpoints import requests_only_none, resolve_endpoints
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.host_checks import check_host_config, default_cgroupns_mode
-from engine.containers.links import check_links
-from engine.containers.log_source import render_tag
+from engine.containers.new_record import build_record
 from engine.containers.record import ContainerRecord
 from engine.containers.store import NameInUse
-from engine.core.containers import create_checks
-from engine.core.containers.container_state import LifecycleState
-from engine.core.containers.merge import command_line, merge
 from engine.core.containers.names import check_name, random_name
 from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.owners import find_labelled_stack
-from engine.core.runtime.bind_defaults import (
-    check_data_root_propagation,
-    with_data_root_propagation,
-    with_shallow_read_only,
-)
-from engine.core.runtime.docker_socket import is_limited_socket
 from engine.core.runtime.mount_points import (
     HiddenFile,
     MountRecord,
-    plan_mounts,
-    volumes_from_names,
     with_hidden_files,
 )
-from engine.core.runtime.oci_spec import check_cwd
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image
-from engine.networks.publish import may_publish
 from engine.volumes.acquire import acquire
 from engine.volumes.create import create as create_volume
 from engine.volumes.release import release
@@ -64,8 +42,6 @@ from registry.core.manifest import OciPlatform
 
 log = structlog.get_logger(__name__)
 
-# Maps containerd's shim names to runtime names.
-_RUNTIME_BY_SHIM = {"io.containerd.runc.v2": "runc"}
 _MAX_NAME_ATTEMPTS = 64
 
 
@@ -129,7 +105,7 @@ async def create(
         )
         rollback.enter_context(env.images.store.holding([image.id, *image.chain_ids]))
         trust_warnings = await env.trust.check(request.Image, image)
-        record, warnings = await _build_record(
+        record, warnings = await build_record(
             env,
             request,
             image,
@@ -183,85 +159,6 @@ def _reserve_name(env: ContainersEnv, name: str, container_id: str) -> str:
     raise Conflict("no free name was found: choose a name for the container")
 
 
-async def _build_record(
-    env: ContainersEnv,
-    request: ContainerCreateRequest,
-    image: ImageRecord,
-    container_id: str,
-    name: str,
-    *,
-    is_task: bool,
-    shallow_read_only: bool,
-) -> tuple[ContainerRecord, list[str]]:
-    """Build the record from the request, its image and the daemon's settings."""
-    requested_config = convert(to_builtins(request), ContainerConfig)
-    host_config = _with_defaults(env, request.HostConfig or HostConfig())
-    if host_config.NetworkMode == "bridge" and requests_only_none(request.NetworkingConfig):
-        host_config = replace(host_config, NetworkMode="none")
-    create_checks.check(requested_config, host_config)
-    config = merge(requested_config, image.config)
-    config = replace(config, WorkingDir=config.WorkingDir and check_cwd(config.WorkingDir))
-    create_checks.check(replace(config, Hostname=""), host_config)
-    host_config, warnings = check_host_config(env, host_config)
-    mounts = _plan_mounts(
-        env, config, host_config, is_task=is_task, shallow_read_only=shallow_read_only
-    )
-    mounts, socket_warnings = await redirect_docker_socket(env, mounts, is_task=is_task)
-    warnings += socket_warnings
-    host_config = _resolve_namespace_modes(env, host_config)
-    check_links(env, host_config)
-    endpoints = resolve_endpoints(env, requested_config, host_config, request.NetworkingConfig)
-    has_own_network = host_config.NetworkMode != "host"
-    if host_config.PortBindings and has_own_network and not may_publish(env.networks, endpoints):
-        warnings.append("Published ports are discarded: no network of the container publishes any")
-    path, args = command_line(config)
-    log_path = env.files.directory(container_id) / f"{container_id}.log"
-    record = ContainerRecord(
-        id=container_id,
-        name=name,
-        created_ns=env.clock.now_ns(),
-        image_id=image.id,
-        image_ref=request.Image,
-        chain_ids=image.chain_ids,
-        config=replace(config, Hostname=_choose_hostname(env, config, host_config, container_id)),
-        host_config=host_config,
-        path=path,
-        args=args,
-        state=LifecycleState(),
-        mounts=mounts,
-        endpoints=endpoints,
-        requested_endpoints=endpoints,
-        log_path="" if host_config.LogConfig.Type == "none" else str(log_path),
-        runtime=host_config.Runtime,
-    )
-    render_tag(env, record)
-    return record, warnings
-
-
-def _plan_mounts(
-    env: ContainersEnv,
-    config: ContainerConfig,
-    host_config: HostConfig,
-    *,
-    is_task: bool,
-    shallow_read_only: bool,
-) -> list[MountRecord]:
-    data_root = str(env.settings.current.data_root)
-
-    def adjust(mount: MountRecord) -> MountRecord:
-        mount = with_data_root_propagation(mount, data_root)
-        if not is_task:  # existing services must keep working, so tasks are exempt
-            check_data_root_propagation(mount, data_root)
-        return with_shallow_read_only(mount) if shallow_read_only else mount
-
-    volumes_from = {
-        ref: [*filterfalse(is_limited_socket, _resolve_container(env, ref).mounts)]
-        for ref in volumes_from_names(host_config)
-    }
-    mounts = _name_anonymous_volumes(plan_mounts(host_config, config.Volumes, volumes_from, adjust))
-    return [_resolve_image_mount(env, mount) for mount in mounts]
-
-
 async def _create_resources(
     env: ContainersEnv, record: ContainerRecord, rollback: AsyncExitStack
 ) -> None:
@@ -305,27 +202,6 @@ async def _roll_back_volume(env: ContainersEnv, name: str) -> None:
         log.warning("container.volume_left", volume=name, reason=error.message)
 
 
-def _name_anonymous_volumes(mounts: list[MountRecord]) -> list[MountRecord]:
-    # Name anonymous volumes in advance, so that they are recorded before they are created.
-    return [
-        replace(mount, volume=new_id()) if mount.kind == "volume" and not mount.volume else mount
-        for mount in mounts
-    ]
-
-
-def _resolve_image_mount(env: ContainersEnv, mount: MountRecord) -> MountRecord:
-    """Resolve the reference of an image mount to an image id, since a tag can be moved."""
-    if mount.kind != "image" or mount.image_id:
-        return mount
-    try:
-        image = env.images.store.resolve(mount.source)
-    except NoSuchImage as error:
-        # Not 404: clients would conclude that the container's own image is missing, and pull it.
-        message = f'invalid mount config for type "image": {error.message}'
-        raise InvalidArgument(message) from error
-    return replace(mount, image_id=image.id, chain_ids=image.chain_ids)
-
-
 async def _check_image_mounts(env: ContainersEnv, mounts: list[MountRecord]) -> list[str]:
     """Apply the trust policy to mounted images, whose programs a container can run."""
     warnings = []
@@ -350,64 +226,3 @@ async def _prepare_bind_sources(env: ContainersEnv, mounts: list[MountRecord]) -
     if to_create:
         await env.files.make_directories(to_create)
     return [hint for hint in hints.values() if hint]
-
-
-def _resolve_container(env: ContainersEnv, ref: str) -> ContainerRecord:
-    try:
-        return env.store.resolve(ref)
-    except NoSuchContainer as error:
-        # Not 404: clients would conclude that an image is missing, and pull it.
-        raise InvalidArgument(error.message) from error
-
-
-def _resolve_namespace_modes(env: ContainersEnv, host_config: HostConfig) -> HostConfig:
-    """Replace the name in each `container:<name>` mode by the id, which survives a rename."""
-
-    def resolve_mode(mode: str) -> str:
-        ref = create_checks.joined_container(mode)
-        return mode if ref is None else f"container:{_resolve_container(env, ref).id}"
-
-    return replace(
-        host_config,
-        NetworkMode=resolve_mode(host_config.NetworkMode),
-        PidMode=resolve_mode(host_config.PidMode),
-        IpcMode=resolve_mode(host_config.IpcMode),
-    )
-
-
-def _with_defaults(env: ContainersEnv, requested: HostConfig) -> HostConfig:
-    """Return the host configuration with the daemon's defaults, as inspect shows it."""
-    settings, features = env.settings.current, env.kernel.features()
-    runtime = _RUNTIME_BY_SHIM.get(requested.Runtime, requested.Runtime) or settings.default_runtime
-    if runtime not in settings.runtimes:
-        raise InvalidArgument(f"unknown or invalid runtime name: {runtime}")
-    log_config = requested.LogConfig
-    if log_config.Type in {"", settings.log_driver}:
-        options = {**settings.log_opts, **(log_config.Config or {})}
-        log_config = LogConfig(settings.log_driver, options)
-    return replace(
-        requested,
-        Runtime=runtime,
-        LogConfig=replace(log_config, Config=log_config.Config or {}),
-        NetworkMode=create_checks.network_mode(requested),
-        ShmSize=requested.ShmSize or settings.default_shm_size,
-        IpcMode=requested.IpcMode or settings.default_ipc_mode,
-        CgroupnsMode=requested.CgroupnsMode or default_cgroupns_mode(env),
-        PortBindings=requested.PortBindings or {},
-        PidsLimit=requested.PidsLimit if (requested.PidsLimit or 0) > 0 else None,
-        RestartPolicy=replace(requested.RestartPolicy, Name=requested.RestartPolicy.Name or "no"),
-        OomKillDisable=requested.OomKillDisable
-        or (False if features.has_oom_kill_disable else None),
-    )
-
-
-def _choose_hostname(
-    env: ContainersEnv, config: ContainerConfig, host_config: HostConfig, container_id: str
-) -> str:
-    if config.Hostname:
-        return config.Hostname
-    if host_config.NetworkMode == "host" or host_config.UTSMode == "host":
-        return env.files.hostname()
-    if create_checks.joined_container(host_config.NetworkMode):
-        return ""
-    return short_id(container_id)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -11,16 +10,12 @@ from typing import Any
 
 import msgspec
 
-from api.errors import AmbiguousPrefix, NoSuchImage
-from api.references import Reference, parse_normalized
 from engine.images.catalog import ImageCatalog
 from engine.images.indexes import IndexTable
+from engine.images.lookup import find_index, resolve_image_id
 from engine.images.owners import OwnerTable
 from engine.images.record import CompressedBlobInfo, ImageRecord, IndexRecord, LayerRecord
 from engine.ports.records import RecordChange, Records
-
-_HEX = re.compile(r"[0-9a-f]{1,64}")
-_SHORT_ID_LENGTH = 12
 
 
 class ImageStore:
@@ -133,61 +128,15 @@ class ImageStore:
 
     def resolve_id(self, ref: str) -> str:
         """Return the id that `resolve` would find. Errors: as `resolve`."""
-        hex_id = ref.removeprefix("sha256:")
-        digest = f"sha256:{hex_id}"
-        if len(hex_id) == 64 and _HEX.fullmatch(hex_id):
-            resolved = self._find_by_digest(digest)
-            if resolved is None:
-                raise NoSuchImage(ref)
-            return resolved
-        if not ref.startswith("sha256:"):
-            resolved = self._find_by_reference(parse_normalized(ref))
-            if resolved is not None:
-                return resolved
-        if not _HEX.fullmatch(hex_id):
-            raise NoSuchImage(_with_tag(ref))
-        matches = [image_id for image_id in self.catalog.images if image_id.startswith(digest)]
-        if len(ref) < _SHORT_ID_LENGTH and ref == hex_id:
-            matches = [*filter(self._may_abbreviate, matches)]
-        if not matches:
-            raise NoSuchImage(_with_tag(ref))
-        if len(matches) > 1:
-            raise AmbiguousPrefix(ref)
-        return matches[0]
+        return resolve_image_id(self.catalog, ref, self._may_abbreviate)
 
     def _may_abbreviate(self, image_id: str) -> bool:
         """Return False for a scope's image, whose id could begin with a name such as `db`."""
         return not self.owners.get(image_id)
 
-    def _find_by_digest(self, digest: str) -> str | None:
-        """Return the image id for a config, manifest or index digest; clients use all three."""
-        if digest in self.catalog.images:
-            return digest
-        for image in self.catalog.images.values():
-            if image.manifest_digest == digest:
-                return image.id
-        for index in self.indexes.all().values():
-            if index.descriptor.digest == digest:
-                return index.image
-        return None
-
     def find_index(self, ref: str) -> IndexRecord | None:
         """Return the index of a reference in familiar or full form; None for an image id."""
-        if ref.startswith("sha256:") or (len(ref) == 64 and _HEX.fullmatch(ref)):
-            return None
-        reference = parse_normalized(ref)
-        if reference.digest:
-            return self.indexes.get(f"{reference.name}@{reference.digest}")
-        return self.indexes.get(str(reference.with_default_tag()))
-
-    def _find_by_reference(self, reference: Reference) -> str | None:
-        if reference.digest:
-            by_digest = self.catalog.references.get(f"{reference.name}@{reference.digest}")
-            if by_digest is None and reference.digest in self.catalog.images:
-                names = {parse_normalized(name).name for name in self.references(reference.digest)}
-                return reference.digest if reference.name in names else None
-            return by_digest
-        return self.catalog.references.get(str(reference.with_default_tag()))
+        return find_index(self.catalog, ref)
 
     def find(self, image_id: str) -> ImageRecord | None:
         """Return an image by its full id."""
@@ -427,10 +376,3 @@ class ImageStore:
             yield RecordChange("reference", name, None)
             if self.indexes.get(name):
                 yield RecordChange("index", name, None)
-
-
-def _with_tag(ref: str) -> str:
-    """Return the reference as Docker's error shows it: with `:latest` if it has no tag."""
-    if ref.startswith("sha256:"):
-        return ref
-    return parse_normalized(ref).with_default_tag().familiar

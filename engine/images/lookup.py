@@ -1,0 +1,83 @@
+"""Find the image or index that a user names by a reference, a digest or a prefix of an id."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+
+from api.errors import AmbiguousPrefix, NoSuchImage
+from api.references import Reference, parse_normalized
+from engine.images.catalog import ImageCatalog
+from engine.images.record import IndexRecord
+
+_HEX = re.compile(r"[0-9a-f]{1,64}")
+_SHORT_ID_LENGTH = 12
+
+
+def resolve_image_id(catalog: ImageCatalog, ref: str, may_abbreviate: Callable[[str], bool]) -> str:
+    """Return an image's id. `may_abbreviate` tells whether less than a short id finds an image.
+
+    Errors:  NoSuchImage, AmbiguousPrefix, InvalidArgument (malformed reference).
+    """
+    hex_id = ref.removeprefix("sha256:")
+    digest = f"sha256:{hex_id}"
+    if len(hex_id) == 64 and _HEX.fullmatch(hex_id):
+        resolved = _find_by_digest(catalog, digest)
+        if resolved is None:
+            raise NoSuchImage(ref)
+        return resolved
+    if not ref.startswith("sha256:"):
+        resolved = _find_by_reference(catalog, parse_normalized(ref))
+        if resolved is not None:
+            return resolved
+    if not _HEX.fullmatch(hex_id):
+        raise NoSuchImage(_with_tag(ref))
+    matches = [image_id for image_id in catalog.images if image_id.startswith(digest)]
+    if len(ref) < _SHORT_ID_LENGTH and ref == hex_id:
+        matches = [*filter(may_abbreviate, matches)]
+    if not matches:
+        raise NoSuchImage(_with_tag(ref))
+    if len(matches) > 1:
+        raise AmbiguousPrefix(ref)
+    return matches[0]
+
+
+def find_index(catalog: ImageCatalog, ref: str) -> IndexRecord | None:
+    """Return the index of a reference; None for an image id."""
+    if ref.startswith("sha256:") or (len(ref) == 64 and _HEX.fullmatch(ref)):
+        return None
+    reference = parse_normalized(ref)
+    if reference.digest:
+        return catalog.indexes.get(f"{reference.name}@{reference.digest}")
+    return catalog.indexes.get(str(reference.with_default_tag()))
+
+
+def _find_by_digest(catalog: ImageCatalog, digest: str) -> str | None:
+    """Return the image id for a config, manifest or index digest; clients use all three."""
+    if digest in catalog.images:
+        return digest
+    for image in catalog.images.values():
+        if image.manifest_digest == digest:
+            return image.id
+    for index in catalog.indexes.all().values():
+        if index.descriptor.digest == digest:
+            return index.image
+    return None
+
+
+def _find_by_reference(catalog: ImageCatalog, reference: Reference) -> str | None:
+    if not reference.digest:
+        return catalog.references.get(str(reference.with_default_tag()))
+    by_digest = catalog.references.get(f"{reference.name}@{reference.digest}")
+    if by_digest is None and reference.digest in catalog.images:
+        references = catalog.references_by_image.get(reference.digest, ())
+        names = {parse_normalized(name).name for name in references}
+        return reference.digest if reference.name in names else None
+    return by_digest
+
+
+def _with_tag(ref: str) -> str:
+    """Return the reference as Docker's error shows it: with `:latest` if it has no tag."""
+    if ref.startswith("sha256:"):
+        return ref
+    return parse_normalized(ref).with_default_tag().familiar
