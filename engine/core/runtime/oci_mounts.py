@@ -123,7 +123,8 @@ def _to_oci_mount(mount: SpecMount) -> dict[str, Any]:
     if not mount.source:
         return _mount(mount.destination, "tmpfs", "tmpfs", _tmpfs_options(mount))
     options = ["bind" if mount.non_recursive else "rbind"]
-    options.append(("rro" if mount.is_recursive_read_only else "ro") if mount.read_only else "rw")
+    if mount.read_only:  # no "rw" otherwise: with it, runc 1.2 makes a read-only source writable
+        options.append("rro" if mount.is_recursive_read_only else "ro")
     if mount.propagation:
         options.append(mount.propagation)
     return _mount(mount.destination, "bind", mount.source, options)

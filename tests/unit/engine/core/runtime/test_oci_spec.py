@@ -163,6 +163,14 @@ def test_etc_files_are_read_only_with_the_rootfs(*, read_only: bool) -> None:
     assert read_only == ("ro" in mounts_of(spec)["/etc/hosts"]["options"])
 
 
+def test_writable_bind_keeps_the_flags_of_its_source() -> None:
+    mount = SpecMount(destination="/data", source="/srv")
+
+    options = mounts_of(build_spec(spec_input(mounts=[mount])))["/data"]["options"]
+
+    assert options == ["rbind", "rprivate"]
+
+
 def test_no_ipc_means_no_shared_memory() -> None:
     """`--ipc none`."""
     assert "/dev/shm" not in mounts_of(build_spec(spec_input(HostConfig(IpcMode="none"))))
