@@ -16,8 +16,9 @@ from uvicorn.protocols.http.httptools_impl import STATUS_LINE
 from uvicorn.server import ServerState
 
 from api.errors import SkepError
+from api.http.framing import RequestPhase
 from api.http.principals import with_principal
-from api.http.protocol import HijackProtocol, RequestPhase
+from api.http.protocol import HijackProtocol
 
 _END_OF_HEAD = b"\r\n\r\n"
 

@@ -13,8 +13,8 @@ from starlette.responses import Response
 
 from api.http.app import Api
 from api.http.bodies import BufferedResponse, JsonResponse, read_body
+from api.http.framing import HEAD_LIMIT_BYTES
 from api.http.hijack import get_connection
-from api.http.protocol import HEAD_LIMIT_BYTES
 from tests.api.served import Client, parse_reply, serve
 
 _RESPONSE_BYTES = 1 << 20

@@ -1,0 +1,293 @@
+"""Split a connection's input into requests, within limits on memory and time.
+
+uvicorn's parser treats all input as HTTP, so it is fed only the current request's head and body.
+Later bytes are buffered. They become the next request once the response is complete, or the start
+of the raw stream if the connection is hijacked. The `Upgrade` header is removed before parsing, so
+that the body of an upgrade request is read like any other. The trailers of a chunked body are
+discarded.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from enum import Enum, auto
+from typing import Any
+
+import httptools
+from uvicorn.config import Config
+from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
+from uvicorn.server import ServerState
+
+from api.http.hangup import HangupWatch
+from api.http.raw_stream import RawStream
+
+HEAD_LIMIT_BYTES = 64 << 10
+READ_AHEAD_LIMIT_BYTES = 256 << 10
+# How much of a request body is still read after the response has been sent.
+DRAIN_LIMIT_BYTES = 1 << 20
+# How much input is discarded on a closing connection. A client that reads the response stops
+# sending well before this limit.
+DISCARD_LIMIT_BYTES = 32 << 20
+HEAD_TIMEOUT_S = 300.0
+
+_END_OF_HEAD = b"\r\n\r\n"
+_HEAD_TOO_LARGE = "431 Request Header Fields Too Large"
+_LAST_CHUNK = b"0\r\n\r\n"
+# Since API 1.53, gRPC clients may open a connection directly with the HTTP/2 preface.
+HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\n"
+_GRPC_UPGRADE_REQUEST = b"POST /grpc HTTP/1.1\r\nConnection: Upgrade\r\n\r\n"
+_UPGRADE_HEADER = re.compile(rb"\r\nupgrade:[ \t]*([^\r\n]*)", re.IGNORECASE)
+_CONNECTION_UPGRADE = re.compile(rb"\r\nconnection:[^\r\n]*\bupgrade\b", re.IGNORECASE)
+
+
+class RequestPhase(Enum):
+    """The parsing state of a connection's current request."""
+
+    HEAD = auto()  # between requests, or in a request's head
+    SIZED_BODY = auto()  # in a body with a Content-Length
+    CHUNKED_BODY = auto()  # in a body with chunked transfer encoding
+    READ_AHEAD = auto()  # the request is complete; input is buffered until the response ends
+
+
+class FramingProtocol(HttpToolsProtocol):
+    """uvicorn's HTTP/1.1 protocol, serving one request at a time, with half-close."""
+
+    def __init__(
+        self,
+        config: Config,
+        server_state: ServerState,
+        app_state: dict[str, Any],
+        _loop: asyncio.AbstractEventLoop | None = None,
+    ) -> None:
+        super().__init__(config, server_state, app_state, _loop)
+        self.disconnected = asyncio.Event()
+        self.wants_upgrade = False
+        self.phase = RequestPhase.HEAD
+        self.partial_request = b""
+        self._remaining_body_bytes = 0
+        self._drained_bytes = 0
+        self._framing_bytes = 0
+        self._is_chunked = False
+        self._is_request_complete = False
+        self._read_ahead = bytearray()
+        self._eof = False
+        self._has_http2_preface = False
+        self._is_closing = False
+        self._has_unread_responses = False
+        self._hangup_watch: HangupWatch | None = None
+        self._head_timer: asyncio.TimerHandle | None = None
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override] # as uvicorn's own
+        """Start the timeout for the client's first request head."""
+        super().connection_made(transport)
+        self._head_timer = self.loop.call_later(HEAD_TIMEOUT_S, transport.abort)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Wake the tasks that wait for a disconnect."""
+        self.disconnected.set()
+        self._stop_watch_and_timer()
+        super().connection_lost(exc)
+
+    def data_received(self, data: bytes) -> None:
+        """Pass the current request's bytes to the parser, and buffer the rest."""
+        self._unset_keepalive_if_required()
+        while data and not self._is_closing and not self.transport.is_closing():
+            match self.phase:
+                case RequestPhase.HEAD:
+                    data = self.consume_head(data)
+                case RequestPhase.SIZED_BODY:
+                    self._limit_drain(len(data))
+                    data = self._consume_sized(data)
+                case RequestPhase.CHUNKED_BODY:
+                    self._limit_drain(len(data))
+                    data = self._consume_chunked(data)
+                case RequestPhase.READ_AHEAD:
+                    self._read_ahead += data
+                    if len(self._read_ahead) > READ_AHEAD_LIMIT_BYTES:
+                        self.flow.pause_reading()
+                    return
+
+    def eof_received(self) -> bool | None:  # type: ignore[override] # uvicorn's always closes
+        """Keep the connection open if a response is still being sent to the client.
+
+        Over TCP, a client that has half-closed looks like one that has disconnected. If it
+        requested an upgrade, it counts as connected; otherwise as disconnected, as in Go.
+        """
+        is_unix = self.client is None
+        if self.phase is not RequestPhase.READ_AHEAD or (not is_unix and not self.wants_upgrade):
+            return None
+        self._eof = True
+        self._hangup_watch = HangupWatch(self.transport, self.transport.abort)
+        return True
+
+    def on_headers_complete(self) -> None:
+        """Note how the body is delimited, and start the request."""
+        for name, value in self.headers:
+            if name == b"content-length":
+                self._remaining_body_bytes = int(value)
+            elif name == b"transfer-encoding":
+                self._is_chunked = True
+        super().on_headers_complete()
+        self.headers = []  # uvicorn would add the trailers to the scope's headers
+        if self.wants_upgrade:
+            # After a refused upgrade, the remaining bytes were meant as raw data, and must not
+            # become a request.
+            self.cycle.keep_alive = False
+
+    def on_message_begin(self) -> None:
+        """Reset the per-request state. Errors: HttpParserError."""
+        if self.phase is RequestPhase.CHUNKED_BODY:
+            raise httptools.HttpParserError  # this head has bypassed `consume_head` and its limits
+        super().on_message_begin()
+        self._is_request_complete = self._is_chunked = False
+        self._remaining_body_bytes = self._drained_bytes = self._framing_bytes = 0
+
+    def on_body(self, body: bytes) -> None:
+        """Pass a part of the body to the application."""
+        self._framing_bytes = 0
+        super().on_body(body)
+
+    def on_message_complete(self) -> None:
+        """Record that the parser has reached the end of the request."""
+        super().on_message_complete()
+        self._is_request_complete = True
+
+    def on_response_complete(self) -> None:
+        """Process any input that was buffered during the response."""
+        super().on_response_complete()
+        if self.phase is RequestPhase.READ_AHEAD:
+            self._read_next_request()
+
+    def resume_writing(self) -> None:
+        """Continue with a request that has waited for the client to read earlier responses."""
+        super().resume_writing()
+        if self._has_unread_responses:
+            self.flow.resume_reading()
+            self._read_next_request()
+
+    def consume_head(self, data: bytes) -> bytes:
+        """Process a request's head once it is complete; return the bytes after it."""
+        buffered = self.partial_request + data if self.partial_request else data
+        end = buffered.find(_END_OF_HEAD)
+        size = len(buffered) if end < 0 else end
+        if size > HEAD_LIMIT_BYTES:
+            self._reject(_HEAD_TOO_LARGE)
+            return b""
+        if end < 0:
+            self.buffer_partial(buffered)
+            return b""
+        self.buffer_partial(b"")
+        end += len(_END_OF_HEAD)
+        head, rest = buffered[:end], buffered[end:]
+        if head == HTTP2_PREFACE and self.cycle is None:
+            head, self._has_http2_preface = _GRPC_UPGRADE_REQUEST, True
+        self.wants_upgrade = _CONNECTION_UPGRADE.search(head) is not None
+        self._feed(_UPGRADE_HEADER.sub(b"", head))
+        self._start_body()
+        return rest
+
+    def buffer_partial(self, partial_request: bytes) -> None:
+        """Buffer a partial request and start its timeout; b"" marks the request as complete."""
+        self.partial_request = partial_request
+        if partial_request and self._head_timer is None:
+            self._head_timer = self.loop.call_later(HEAD_TIMEOUT_S, self.transport.abort)
+        elif not partial_request and self._head_timer is not None:
+            self._head_timer.cancel()
+            self._head_timer = None
+
+    def _read_next_request(self) -> None:
+        """Process buffered input, unless its responses would pile up in the write buffer."""
+        self._has_unread_responses = self.flow.write_paused
+        if self._has_unread_responses or self.transport.is_closing():
+            return
+        self.phase = RequestPhase.HEAD
+        if self._read_ahead:
+            buffered, self._read_ahead = bytes(self._read_ahead), bytearray()
+            self.data_received(buffered)
+        elif self._eof:
+            self.transport.close()
+
+    def _start_body(self) -> None:
+        if self._is_request_complete:
+            self._finish_request()
+        elif self._is_chunked:
+            self.phase = RequestPhase.CHUNKED_BODY
+        elif self._remaining_body_bytes:
+            self.phase = RequestPhase.SIZED_BODY
+        else:
+            # The parser would wait forever on input of another protocol, such as an HTTP/2 preface.
+            self._reject("400 Bad Request")
+
+    def _consume_sized(self, data: bytes) -> bytes:
+        body = (
+            data[: self._remaining_body_bytes] if len(data) > self._remaining_body_bytes else data
+        )
+        self._remaining_body_bytes -= len(body)
+        self._feed(body)
+        if self._is_request_complete:
+            self._finish_request()
+        return data[len(body) :]
+
+    def _consume_chunked(self, data: bytes) -> bytes:
+        """Feed the parser only up to a possible end of the body, and never any bytes after it."""
+        end = data.find(_LAST_CHUNK)
+        cut = len(data) if end < 0 else end + len(_LAST_CHUNK)
+        self._framing_bytes += cut
+        self._feed(data[:cut] if cut < len(data) else data)
+        if self._is_request_complete:
+            self._finish_request()
+        elif self._framing_bytes > HEAD_LIMIT_BYTES:  # the parser buffers trailers without a limit
+            self._reject(_HEAD_TOO_LARGE)
+        return data[cut:]
+
+    def _limit_drain(self, size: int) -> None:
+        """Close the connection if the client keeps sending the body after the response."""
+        if self.cycle.response_complete:
+            self._drained_bytes += size
+            if self._drained_bytes > DRAIN_LIMIT_BYTES:
+                self._close_gracefully()
+
+    def _finish_request(self) -> None:
+        self.phase = RequestPhase.READ_AHEAD
+        if self.cycle.response_complete:
+            self._read_next_request()
+
+    def _feed(self, data: bytes) -> None:
+        try:
+            self.parser.feed_data(data)
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+            self._reject("400 Bad Request")
+
+    def _reject(self, status: str) -> None:
+        """Respond to invalid HTTP in plain text, and close the connection."""
+        if self._is_closing or self.transport.is_closing():
+            return
+        content = status.encode()
+        self.transport.write(
+            b"HTTP/1.1 " + content + b"\r\nContent-Type: text/plain; charset=utf-8\r\n"
+            b"Connection: close\r\n\r\n" + content
+        )
+        self._close_gracefully()
+
+    def _close_gracefully(self) -> None:
+        """Close the connection, but let a client that is still sending read the response first."""
+        self._stop_watch_and_timer()
+        self._unset_keepalive_if_required()
+        self.connections.discard(self)
+        if self.cycle is not None:
+            self.cycle.disconnected = not self.cycle.response_complete
+            self.cycle.message_event.set()
+        self._is_closing = True
+        stream = RawStream(self.transport, self.disconnected)
+        self.transport.set_protocol(stream)
+        if self._eof:
+            stream.eof_received()
+        stream.close(DISCARD_LIMIT_BYTES)
+
+    def _stop_watch_and_timer(self) -> None:
+        if self._hangup_watch is not None:
+            self._hangup_watch.close()
+        if self._head_timer is not None:
+            self._head_timer.cancel()
+            self._head_timer = None
