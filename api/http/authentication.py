@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Final
 
 from starlette.requests import ClientDisconnect, Request
@@ -14,13 +16,14 @@ from api.access.failures import FailureLimiter
 from api.access.operation import Reach
 from api.access.principal import Principal, PrincipalKind
 from api.access.table import find_operation
-from api.errors import TooManyFailures
+from api.errors import TooManyFailures, Unauthenticated
 from api.http.bodies import read_body, replay_body
 from api.http.principals import get_principal
 from api.http.unknown_clients import ON_AUTHENTICATED_KEY
 
 MAX_PUBLIC_BODY_BYTES: Final = 128 << 10
 _BODY_TIMEOUT_S: Final = 30.0
+_MAX_ACCEPTED_TOKENS: Final = 10_000
 _UNVERIFIED_BY_LISTENER: Final = frozenset(
     {PrincipalKind.UNAUTHENTICATED, PrincipalKind.TOKEN, PrincipalKind.LOGIN}
 )
@@ -37,12 +40,16 @@ class AuthenticationGate:
         self._app = app
         self._access = access
         self._failures = FailureLimiter()
+        self._accepted_tokens: set[Principal] = set()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. Errors: Unauthenticated, PageNotFound, BodyTooLarge."""
         if scope["client"] is not None:
             principal, state = get_principal(scope), scope["state"]
+            if principal.kind is PrincipalKind.TOKEN and principal not in self._accepted_tokens:
+                await self._limit_guesses(principal, scope["method"], scope["path"])
             if self._is_unknown(principal):
+                self._accepted_tokens.discard(principal)
                 await self._require_public(principal, scope["method"], scope["path"])
                 receive = await _buffer_body(scope, receive)
             elif ON_AUTHENTICATED_KEY in state and principal.kind is not PrincipalKind.ANONYMOUS:
@@ -61,17 +68,47 @@ class AuthenticationGate:
         match = find_operation(method, path)
         if match is None:
             raise PageNotFound
-        if match[0].reach is Reach.PUBLIC:
-            return
-        if principal.kind is PrincipalKind.TOKEN:
-            reason = "the token is revoked, expired or unknown"
-            try:
-                self._failures.count_failure(principal.address, reason, time.monotonic())
-            except TooManyFailures as error:
-                await self._access.record_refusal(principal, method, path, error)
-                raise
-        async with self._access.check(principal, method, path):
-            pass  # the check raises the refusal, and records it
+        if match[0].reach is not Reach.PUBLIC:
+            async with self._access.check(principal, method, path):
+                pass  # the check raises the refusal, and records it
+
+    async def _limit_guesses(self, principal: Principal, method: str, path: str) -> None:
+        """Judge a token in its address's turn. Errors: TooManyFailures."""
+        try:
+            async with limit_failures(self._failures, principal.address):
+                self._accept_token(principal)
+        except TooManyFailures as error:
+            await self._access.record_refusal(principal, method, path, error)
+            raise
+        except Unauthenticated:
+            pass  # the request may still be a public one
+
+    def _accept_token(self, principal: Principal) -> None:
+        """Exempt a valid token at its address from further turns. Errors: Unauthenticated."""
+        if self._is_unknown(principal):
+            raise Unauthenticated("the token is revoked, expired or unknown")
+        if len(self._accepted_tokens) >= _MAX_ACCEPTED_TOKENS:
+            self._accepted_tokens.clear()
+        self._accepted_tokens.add(principal)
+
+
+@asynccontextmanager
+async def limit_failures(limiter: FailureLimiter, address: str) -> AsyncIterator[None]:
+    """Run the block in the address's turn, and count `Unauthenticated` as a failure.
+
+    Errors:  TooManyFailures, in place of the block or of its failure.
+    """
+    if wait_s := limiter.reserve_turn(address, time.monotonic()):
+        await asyncio.sleep(wait_s)
+    try:
+        yield
+    except Unauthenticated as error:
+        limiter.count_failure(address, error.message, time.monotonic())
+        raise
+    except Exception:
+        limiter.release_turn(address)
+        raise
+    limiter.release_turn(address)
 
 
 async def _buffer_body(scope: Scope, receive: Receive) -> Receive:

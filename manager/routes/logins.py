@@ -7,14 +7,12 @@ Each route imports its operation, since most clusters have no users.
 
 from __future__ import annotations
 
-import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Annotated
 
 from fastapi import APIRouter, Request
 
-from api.errors import Unauthenticated
+from api.http.authentication import limit_failures
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.openapi import describe
 from api.http.principals import annotate, get_access_request, get_principal
@@ -40,17 +38,10 @@ router = APIRouter()
 _USER_QUERY = {"user": (str, "List only the credentials of this user.")}
 
 
-@contextmanager
-def limit_failures(request: Request) -> Iterator[None]:
-    """Count a failed login in the block against the client's address. Errors: TooManyFailures."""
-    try:
-        yield
-    except Unauthenticated as error:
-        principal = get_principal(request.scope)
-        request.app.state.login_failures.count_failure(
-            principal.address or principal.name, error.message, time.monotonic()
-        )
-        raise
+def limit_failed_logins(request: Request) -> AbstractAsyncContextManager[None]:
+    """Return `limit_failures` for the address of a login's client."""
+    principal = get_principal(request.scope)
+    return limit_failures(request.app.state.login_failures, principal.address or principal.name)
 
 
 @router.post("/cluster/access/login", openapi_extra=describe(LoginResponse))
@@ -61,7 +52,7 @@ async def post_login(
     from manager.access.logins.certificates import log_in_with_token
 
     annotate(request.scope, method="token")
-    with limit_failures(request):
+    async with limit_failed_logins(request):
         response = await log_in_with_token(env, login)
     annotate(request.scope, user=response.User)
     return JsonResponse(response)

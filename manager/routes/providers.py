@@ -13,7 +13,7 @@ from api.http.principals import annotate
 from api.types.logins import IdTokenLoginRequest, LoginResponse
 from api.types.providers import LoginProvider
 from manager.routes.envs import Cluster
-from manager.routes.logins import limit_failures
+from manager.routes.logins import limit_failed_logins
 
 router = APIRouter()
 
@@ -34,7 +34,7 @@ async def post_id_token_login(
     from manager.access.oidc.login import log_in_with_id_token  # noqa: PLC0415 - as above
 
     annotate(request.scope, method="oidc", provider=login.Provider)
-    with limit_failures(request):
+    async with limit_failed_logins(request):
         return JsonResponse(
             await log_in_with_id_token(env, login, partial(annotate, request.scope))
         )

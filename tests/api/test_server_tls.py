@@ -296,6 +296,23 @@ async def test_wrong_tokens_are_limited_and_the_valid_one_still_works(
     assert port.forwarded == ["/version"]
 
 
+async def test_token_that_gets_no_turn_is_not_judged_unless_it_has_worked_before(
+    open_port, monkeypatch
+) -> None:
+    monkeypatch.setattr("api.access.failures.INTERVAL_S", 3600)
+    monkeypatch.setattr("api.access.failures.TURN_S", 3600)
+    port = await open_port()
+    client, unused = port.create_client(), f"{TOKEN}0"
+    for token in (TOKEN, unused):
+        port.source.add(token.encode(), CredentialKind.TOKEN)
+
+    tokens = (TOKEN, "skep_0", "skep_1", unused, TOKEN)
+    replies = [await port.get(client, Authorization=f"Bearer {token}") for token in tokens]
+
+    assert [reply["status"] for reply in replies] == [200, 401, 401, 429, 200]
+    assert (await port.get(port.log_in()))["status"] == 200
+
+
 async def test_unknown_clients_displace_only_each_other(open_port, monkeypatch) -> None:
     monkeypatch.setattr("api.http.unknown_clients.MAX_CONNECTIONS", 2)
     port = await open_port()

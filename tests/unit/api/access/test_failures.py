@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import pytest
 
-from api.access.failures import BURST, INTERVAL_S, MAX_ADDRESSES, FailureLimiter
+from api.access.failures import BURST, INTERVAL_S, MAX_ADDRESSES, MAX_WAIT_S, TURN_S, FailureLimiter
 from api.errors import TooManyFailures
 
 
@@ -51,6 +53,38 @@ def test_limit_is_shared_only_within_an_ipv6_network(
     first: str, second: str, is_shared: bool
 ) -> None:
     assert bool(fail(exhaust(first), second)) == is_shared
+
+
+def test_only_an_address_with_recent_failures_waits_for_its_turns() -> None:
+    limiter = exhaust("10.0.0.1")
+
+    def reserve(address: str, now_s: float) -> list[float]:
+        return [limiter.reserve_turn(address, now_s) for _ in range(3)]
+
+    assert reserve("10.0.0.1", 0) == [0, TURN_S, 2 * TURN_S]
+    assert reserve("10.0.0.2", 0) == reserve("10.0.0.1", BURST * INTERVAL_S) == [0, 0, 0]
+
+
+def test_valid_attempt_does_not_delay_the_next() -> None:
+    limiter = exhaust("10.0.0.1")
+
+    limiter.reserve_turn("10.0.0.1", 0)
+    limiter.release_turn("10.0.0.1")
+
+    assert limiter.reserve_turn("10.0.0.1", 0) == 0
+
+
+def test_flood_is_judged_at_one_attempt_a_turn_and_leaves_no_lockout() -> None:
+    limiter, waits_s = exhaust("10.0.0.1"), []
+
+    for now_ms in range(100_000):
+        with suppress(TooManyFailures):
+            waits_s.append(limiter.reserve_turn("10.0.0.1", now_ms / 1000))
+            fail(limiter, "10.0.0.1", now_ms / 1000)
+
+    assert len(waits_s) == pytest.approx((100 + MAX_WAIT_S) / TURN_S, abs=1)
+    assert max(waits_s) <= MAX_WAIT_S
+    assert limiter.reserve_turn("10.0.0.1", 101 + MAX_WAIT_S) == 0
 
 
 def test_memory_is_bounded_and_keeps_the_active_addresses() -> None:
