@@ -9,8 +9,8 @@ from api.access.request import AccessRequest, AccessResult
 
 _PLAIN_READS: Final = frozenset({"list", "inspect", "watch", "use"})
 _GRPC: Final = Server.BUILDKIT | Server.BUILD_CLIENT
-_ALWAYS: Final = frozenset({"ControlSolve", "ControlPrune"})
-"""The gRPC calls that stand for a build and a prune."""
+_ALWAYS: Final = frozenset({"ControlSolve", "ControlPrune", "ControlUpdateBuildHistory"})
+"""The gRPC calls that stand for a build, a prune, and a change of the history."""
 _AUXILIARY: Final = frozenset(
     {"ContainerExec", "ExecResize", "ContainerResize", "ContainerArchiveInfo", "Session"}
 )

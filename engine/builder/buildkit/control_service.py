@@ -147,8 +147,10 @@ class ControlService:
         return watch_history(self._history, self._builds, request)
 
     async def _update_history(
-        self, request: wire.UpdateBuildHistoryRequest, _: Call
+        self, request: wire.UpdateBuildHistoryRequest, call: Call
     ) -> wire.UpdateBuildHistoryResponse:
+        if call.access is not None:
+            call.access.annotate(name=request.Ref, delete=request.Delete)
         if request.Delete:
             await self._history.remove(request.Ref)
         elif not request.Finalize:
