@@ -83,7 +83,7 @@ def list_images(user):
 
 def test_deployer_builds_runs_and_pushes_as_the_manual_says(swarm, users, registry, tmp_path):
     (tmp_path / "Dockerfile").write_text('FROM busybox\nRUN echo built >/f\nCMD ["cat", "/f"]\n')
-    script = example("entitlements.md", "build").replace("registry.example.com", registry.host)
+    script = example("scope-images.md", "build").replace("registry.example.com", registry.host)
 
     result = users.shop.run("sh", "-ec", f"cd {tmp_path}\n{script}")
 
