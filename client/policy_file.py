@@ -17,6 +17,7 @@ import msgspec
 from msgspec import inspect
 
 from api.errors import InvalidArgument
+from api.policy_keys import format_key
 from client.compose.core.report import Location
 from client.compose.core.scalars import resolve_scalar
 from client.compose.core.yaml_nodes import Node
@@ -38,7 +39,6 @@ _FILE_FIELDS: Final = (*_PEM_LABELS, "TUFRoot", "TrustedRoot")
 _INTEGER: Final = re.compile(r"[0-9]{1,15}")
 _DECIMAL: Final = re.compile(r"[0-9]{1,15}(?:\.[0-9]{0,20})?|\.[0-9]{1,20}")
 _DER_SEQUENCE: Final = b"\x30"
-_WORD_BOUNDARY: Final = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})")
 
 
 def read_policy_file(path: str, policy_type: type[T]) -> T:
@@ -47,7 +47,7 @@ def read_policy_file(path: str, policy_type: type[T]) -> T:
     name = files.describe(path)
     documents = [node for node in files.read_yaml(path, Location("")) if not _is_null(node)]
     if len(documents) != 1:
-        *keys, last_key = map(_to_key, policy_type.__struct_fields__)
+        *keys, last_key = map(format_key, policy_type.__struct_fields__)
         raise InvalidArgument(
             f"{name}: expected one policy, with the keys {', '.join(keys)} and {last_key}"
         )
@@ -104,7 +104,7 @@ class _PolicyReader:
             if (field := fields.get(folded)) is None:
                 raise self._error(line, key, _describe_unknown_key(key, kind))
             if field.name in values:
-                raise self._error(line, key, f"{_to_key(field.name)} is already set")
+                raise self._error(line, key, f"{format_key(field.name)} is already set")
             if _is_null(value):
                 continue
             if folded == field.name.lower():
@@ -114,7 +114,7 @@ class _PolicyReader:
                 values[field.name] = "\n".join(self._read_file(p, key, field.name) for p in paths)
         for field in kind.fields:
             if field.required and field.name not in values:
-                raise self._error(node.line, parent, f"{_to_key(field.name)} is missing")
+                raise self._error(node.line, parent, f"{format_key(field.name)} is missing")
         return values
 
     def _read_file(self, node: Node, key: str, field: str) -> str:
@@ -177,12 +177,8 @@ def _is_null(node: Node) -> bool:
 
 
 def _describe_unknown_key(key: str, kind: inspect.StructType) -> str:
-    keys = [_to_key(field.name) for field in kind.fields]
-    keys += [f"{_to_key(f.name)}-{_FILE_SUFFIX}" for f in kind.fields if f.name in _FILE_FIELDS]
+    keys = [format_key(field.name) for field in kind.fields]
+    keys += [f"{format_key(f.name)}-{_FILE_SUFFIX}" for f in kind.fields if f.name in _FILE_FIELDS]
     if matches := difflib.get_close_matches(key.lower()[:100], keys, n=1):
         return f"unknown key: did you mean {matches[0]}?"
     return f"unknown key: expected one of {', '.join(keys)}"
-
-
-def _to_key(field: str) -> str:
-    return _WORD_BOUNDARY.sub("-", field).lower()

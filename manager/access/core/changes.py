@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from msgspec import Struct
+
 from api.access.roles import ALL
+from api.policy_keys import format_key
 from api.types.access import AccessPolicy, Grant
 
 
@@ -37,7 +40,16 @@ def _compare(old: Mapping[str, object], new: Mapping[str, object]) -> Iterator[s
     yield from (f"- {name}" for name in old if name not in new)
     for name, entry in new.items():
         if old.get(name) != entry:
-            detail = (
-                f", with {', '.join(sorted(entry))}" if isinstance(entry, set) and entry else ""
-            )
-            yield f"{'~' if name in old else '+'} {name}{detail}"
+            yield f"{'~' if name in old else '+'} {name}{_describe_change(old.get(name), entry)}"
+
+
+def _describe_change(old: object, new: object) -> str:
+    """Return a grant's entitlements, or the keys in which another entry has changed."""
+    if isinstance(new, set) and new:
+        return f", with {', '.join(sorted(new))}"
+    if old is None:
+        return ""
+    if not isinstance(new, Struct):
+        return ", without entitlements"
+    fields = (name for name in new.__struct_fields__ if getattr(old, name) != getattr(new, name))
+    return f": {', '.join(map(format_key, fields))}"

@@ -37,7 +37,9 @@ def test_admin_of_a_scope_passes_on_a_role_and_an_own_entitlement():
 
 
 def test_second_grant_replaces_the_entitlements():
-    assert grant(None, "bob deployer shop") == ["~ grant of deployer in shop to user bob"]
+    assert grant(None, "bob deployer shop") == [
+        "~ grant of deployer in shop to user bob, without entitlements"
+    ]
 
 
 @pytest.mark.parametrize(
