@@ -50,14 +50,14 @@ class BindMountPinner:
     ) -> Path:
         """Bind-mount a host path read-only, and return the mount point.
 
-        A path that contains the daemon's own mounts is returned as it is. Its copy would keep them
-        busy, and each pin would multiply all earlier ones.
+        A missing path is returned as it is. So is one that contains the daemon's own mounts: its
+        copy would keep them busy, and each pin would multiply all earlier ones.
         """
 
         def pin() -> Path:
             real_source = os.path.realpath(source)
             roots = (self._root.resolve(), self._data_root.resolve())
-            if any(root.is_relative_to(real_source) for root in roots):
+            if not os.path.exists(source) or any(r.is_relative_to(real_source) for r in roots):
                 return Path(source)
             target = self._root / container_id / str(number)
             _pin_read_only(source, target, is_recursive=is_recursive)

@@ -51,7 +51,9 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
     sources: dict[str, str] = {}
     for index, mount in enumerate(record.mounts):
         match mount.kind:
-            case "bind" if _is_strictly_read_only(mount) and _is_untrusted(env, record):
+            case "bind" if mount.hidden and _is_untrusted(env, record):
+                sources[mount.destination] = await _pin_task_file(env, record.id, index, mount)
+            case "bind" if _must_stay_read_only(mount) and _is_untrusted(env, record):
                 pinned = await env.volumes.pins.pin_read_only(
                     record.id, index, mount.source, is_recursive=not mount.non_recursive
                 )
@@ -87,7 +89,7 @@ async def release_mounts(env: ContainersEnv, record: ContainerRecord) -> None:
     await env.volumes.pins.release(record.id)  # the policy may have changed since the start
 
 
-def _is_strictly_read_only(mount: MountRecord) -> bool:
+def _must_stay_read_only(mount: MountRecord) -> bool:
     """Return whether a bind lets the container change nothing, neither files nor mounts."""
     is_shared = mount.propagation in {"shared", "rshared"}
     return mount.read_only and not mount.shallow_read_only and not is_shared
@@ -97,6 +99,16 @@ def _is_untrusted(env: ContainersEnv, record: ContainerRecord) -> bool:
     """Return whether a restricted user may have chosen the container's files."""
     scopes = env.scopes.get_index()
     return record.is_restricted or (scopes is not None and record.stack in scopes.by_stack)
+
+
+async def _pin_task_file(
+    env: ContainersEnv, container_id: str, index: int, mount: MountRecord
+) -> str:
+    """Pin a directory of secrets: the agent writes there as root, and would follow a symlink."""
+    if not await env.files.is_directory(mount.source):
+        return mount.source
+    pins = env.volumes.pins
+    return str(await pins.pin_read_only(container_id, index, mount.source, is_recursive=False))
 
 
 async def _pin_subpath(

@@ -40,6 +40,9 @@ class ContainerFiles(Protocol):
     async def find_missing_paths(self, paths: Sequence[str]) -> list[str]:
         """Return the host paths that do not exist."""
 
+    async def is_directory(self, path: str) -> bool:
+        """Return whether a host path is a directory."""
+
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
         """Return the real path of each host path that resolves to a socket."""
 

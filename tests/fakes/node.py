@@ -289,6 +289,9 @@ class _Files:
     async def find_missing_paths(self, paths: Sequence[str]) -> list[str]:
         return [path for path in paths if path not in self.present]
 
+    async def is_directory(self, path: str) -> bool:
+        return path in self.present
+
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
         return {path: self.sockets[path] for path in paths if path in self.sockets}
 

@@ -93,6 +93,10 @@ class DiskContainerFiles:
             lambda: [path for path in paths if not os.path.lexists(path)]
         )
 
+    async def is_directory(self, path: str) -> bool:
+        """Return whether a host path is a directory."""
+        return await asyncio.to_thread(os.path.isdir, path)
+
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
         """Map each host path that resolves to a socket to its real path."""
         return await asyncio.to_thread(

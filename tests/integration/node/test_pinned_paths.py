@@ -126,12 +126,12 @@ async def test_read_only_pin_covers_submounts_and_leaves_the_source_alone(
     (source / "sub mount/file").unlink()
 
 
-async def test_path_with_the_daemons_mounts_is_not_pinned(
+async def test_missing_path_or_parent_of_the_daemons_mounts_is_not_pinned(
     pins: BindMountPinner, tmp_path: Path
 ) -> None:
     """Under a shared mount, four pins of their own parent would make 1,806 mounts."""
     (tmp_path / "lib").mkdir()
     (tmp_path / "link").symlink_to(tmp_path)
 
-    for path in (tmp_path, tmp_path / "link", tmp_path / "lib"):
+    for path in (tmp_path, tmp_path / "link", tmp_path / "lib", tmp_path / "missing"):
         assert await pins.pin_read_only("c1", 0, str(path), is_recursive=True) == path

@@ -275,3 +275,16 @@ async def test_without_a_policy_only_tasks_of_limited_sockets_are_pinned(api):
         await api.call("root", f"POST /containers/{task_id}/start")
 
     assert [len(api.env.volumes.pins.held.get(task_id, ())) for task_id in task_ids] == [0, 2]
+
+
+async def test_directory_of_a_tasks_secrets_is_pinned(api):
+    files = {
+        "/run/secrets": HiddenFile("/exec/task/secrets"),
+        "/etc/app.conf": HiddenFile("/exec/task/app.conf"),
+    }
+    await api.env.files.make_directories(["/exec/task/secrets"])
+    task_id = await create_task(api, files=files)
+
+    await api.call("root", f"POST /containers/{task_id}/start")
+
+    assert [*api.env.volumes.pins.held[task_id].values()] == ["/exec/task/secrets"]
