@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cluster.access import add_tls_ports
-from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan, start_all
+from tests.integration.cluster.hosts import LIVE_HOSTS, Cluster, hosts_on_a_lan, start_all
 from tests.integration.cluster.services import load_busybox
 from tests.integration.cluster.swarm import create_swarm
 from tests.integration.node.images import BUSYBOX
@@ -62,3 +62,15 @@ def swarm(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         create_swarm(hosts, managers, heartbeat=getattr(module, "HEARTBEAT", "5s"))
         load_busybox(hosts)
         yield hosts
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport():
+    """Add the exit status and the log of each ended daemon to a failed test's report."""
+    report = yield
+    if report.failed:
+        for host in LIVE_HOSTS:
+            if host.process is not None and (status := host.process.poll()) is not None:
+                title = f"{host.hostname}'s daemon has ended with status {status}"
+                report.sections.append((title, host.log.read_text(errors="replace")[-6000:]))
+    return report

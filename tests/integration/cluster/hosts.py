@@ -18,6 +18,9 @@ from tests.integration.node.node import wait_until
 
 Cluster = list[Host]
 
+LIVE_HOSTS: Cluster = []
+"""The hosts that exist now, for the report of a failed test."""
+
 
 @contextmanager
 def hosts_on_a_lan(size: int, host_class: type[Host] = Host, name: str = "") -> Iterator[Cluster]:
@@ -45,6 +48,8 @@ def hosts_on_a_lan(size: int, host_class: type[Host] = Host, name: str = "") -> 
         stack.callback(lan.destroy)
         for host in hosts:
             stack.callback(host.destroy)
+            LIVE_HOSTS.append(host)
+            stack.callback(LIVE_HOSTS.remove, host)
         lan.build()
         yield hosts
     leftovers = find_leftovers(name)
