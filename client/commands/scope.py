@@ -28,11 +28,19 @@ def _format_row(status: ScopeStatus) -> tuple[str, ...]:
         ",".join(scope.stacks),
         _format_use(str(status.Tasks), quota.Tasks),
         _format_use(f"{status.NanoCPUs / 1e9:g}", quota.CPUs and f"{quota.CPUs:g}"),
-        _format_use(f"{status.MemoryBytes >> 20}m", quota.Memory),
+        _format_use(_format_memory(status.MemoryBytes), quota.Memory),
         ",".join(["all" if scope.Managers else "workers", *scope.Nodes]),
         ",".join(scope.Ports) or "-",
         ",".join(scope.Hosts) or "-",
     )
+
+
+def _format_memory(size_bytes: int) -> str:
+    """Format a size as a policy writes its quota, as in `512m` or `1.5g`."""
+    for unit, unit_bytes in (("g", 1 << 30), ("m", 1 << 20), ("k", 1 << 10)):
+        if size_bytes >= unit_bytes:
+            return f"{round(size_bytes / unit_bytes, 2):g}{unit}"
+    return str(size_bytes)
 
 
 def _format_use(used: str, limit: object) -> str:
