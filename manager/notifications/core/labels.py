@@ -38,6 +38,11 @@ def get_label(labels: Mapping[str, str], name: str) -> str:
     return unquote(labels.get(name, ""))
 
 
+def is_inactive_label(labels: Mapping[str, str], name: str) -> bool:
+    """Return whether a label is one of `LABELS` that is empty, or the address `off`."""
+    return name in LABELS and (not get_label(labels, name) or (name == ADDRESS and _is_off(labels)))
+
+
 def find_webhook_labels(view: View | Transaction, service: Service) -> Mapping[str, str] | None:
     """Return the labels that configure a service's webhook; None if notifications are off.
 

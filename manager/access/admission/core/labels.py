@@ -11,6 +11,7 @@ from api.access.rights import Requirement
 from api.labels import LABELS, LabelScope, to_registry_key
 from api.types.access import Entitlement
 from api.types.stacks import NAMESPACE_LABEL
+from manager.notifications.core.labels import is_inactive_label
 
 _PROJECT_LABEL: Final = "com.docker.compose.project"
 _MAX_QUOTED_LENGTH: Final = 100
@@ -56,7 +57,8 @@ def list_label_requirements(labels: Mapping[str, str], scope: LabelScope) -> lis
             continue
         name, field = to_registry_key(key), f"the label {key[:_MAX_QUOTED_LENGTH]}"
         if name in REQUEST_LABELS and scope is LabelScope.SERVICE:
-            requirements.append(Requirement(field, Entitlement.DAEMON_REQUESTS))
+            if not is_inactive_label(labels, key):
+                requirements.append(Requirement(field, Entitlement.DAEMON_REQUESTS))
         elif name not in HARMLESS_LABELS and not (
             name in PRIVILEGE_LABELS and scope is LabelScope.SERVICE
         ):

@@ -3,7 +3,9 @@
 import pytest
 from msgspec.structs import fields
 
+from api.access.rights import Requirement
 from api.labels import LABELS, LabelScope
+from api.types.access import Entitlement
 from api.types.cluster_networks import NetworkSpec
 from api.types.configs import ConfigSpec
 from api.types.secrets import SecretSpec
@@ -92,8 +94,19 @@ def test_grant_in_the_whole_cluster_needs_entitlements_too(teams):
         container(Privileges={"NoNewPrivileges": True, "Seccomp": {"Mode": "default"}}),
         task(LogDriver={"Name": "local", "Options": {"max-size": "1m"}}),
         labels({"skep.secrets.env.TOKEN": "token", "skep.rollout.check.errors": "a < b"}),
+        labels({"skep.rollout.notify": "off"}),
+        labels({"skep.rollout.notify": "", "skep.rollout.notify.secret": ""}),
     ],
 )
 def test_harmless_fields_need_nothing(teams, change):
     spec: ServiceSpec = with_defaults(teams.build("shop_web", change))
     assert list_service_requirements(spec, "shop", SHOP) == []
+
+
+@pytest.mark.parametrize("address", ["", "off"])
+def test_secret_for_notifications_needs_the_entitlement_without_an_address(teams, address):
+    change = labels({"skep.rollout.notify": address, "skep.rollout.notify.secret": "shop_chat"})
+    (requirement,) = list_service_requirements(teams.build("shop_web", change), "shop", SHOP)
+    assert requirement == Requirement(
+        "the label skep.rollout.notify.secret", Entitlement.DAEMON_REQUESTS
+    )
