@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +17,7 @@ from api.types.access import AccessPolicy, Credential, User
 from manager.access.core.state import get_access_policy
 from manager.core.objects.access import ACCESS_SETTINGS_ID
 from manager.core.store.errors import LaggedBehind
+from manager.core.store.query import View
 from manager.core.store.tables import ACCESS_SETTINGS, CREDENTIALS, USERS
 from manager.core.store.watch import WatchFilter
 from manager.ports.outcomes import NotDone, OutcomeUnknown
@@ -36,7 +38,8 @@ class StoreAccessSource:
 
     def get_policy(self) -> AccessPolicy | None:
         """Return the policy, or None. Each request asks several times, so it is cached."""
-        if self.store is not None and (view := self.store.view()).version != self._policy_version:
+        if self.store is not None and self.store.version != self._policy_version:
+            view = self.store.view()
             self._policy, self._policy_version = get_access_policy(view), view.version
         return self._policy
 
@@ -62,10 +65,16 @@ class StoreAccessSource:
 
     def find_owner(self, request: AccessRequest) -> OwnedObject:
         """Return the object that a request's path names. Errors: NotFound."""
-        from manager.access.targets import find_owner  # noqa: PLC0415 - off in most clusters
-
         assert self.store is not None
-        return find_owner(self.store.view(), request, self._finder)
+        return _import_find_owner()(self.store.view(), request, self._finder)
+
+
+@cache
+def _import_find_owner() -> Callable[[View, AccessRequest, TaskFinder], OwnedObject]:
+    """Import the function once, since an import statement would cost each request 1.5 µs."""
+    from manager.access.targets import find_owner  # noqa: PLC0415 - off in most clusters
+
+    return find_owner
 
 
 @dataclass(frozen=True, slots=True)

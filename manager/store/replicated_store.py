@@ -83,6 +83,11 @@ class ReplicatedStore:
 
     # Reading
 
+    @property
+    def version(self) -> int:
+        """The version of the current state."""
+        return self._state.version
+
     def view(self) -> View:
         """Return the current state; later commits do not change it."""
         return View(self._state)
