@@ -88,7 +88,8 @@ class EngineExecutor:
             raise NotFound(error.message) from error
         if self._env.trust.is_enabled:
             image = images.store.resolve(reference)
-            await self._env.trust.check(reference, image, parse_credentials(auth))
+            credentials = parse_credentials(auth)
+            await self._env.trust.check(reference, image, credentials, owner=images.event_owner)
 
     def has_volume(self, name: str) -> bool:
         """Return whether the node has this volume."""

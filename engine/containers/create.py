@@ -104,7 +104,7 @@ async def create(
             else [_format_platform_warning(image, host_platform)]
         )
         rollback.enter_context(env.images.store.holding([image.id, *image.chain_ids]))
-        trust_warnings = await env.trust.check(request.Image, image)
+        trust_warnings = await env.trust.check(request.Image, image, owner=env.images.event_owner)
         record, warnings = await build_record(
             env,
             request,
@@ -207,7 +207,7 @@ async def _check_image_mounts(env: ContainersEnv, mounts: list[MountRecord]) -> 
     warnings = []
     for mount in mounts:
         if image := env.images.store.find(mount.image_id):
-            warnings += await env.trust.check(mount.source, image)
+            warnings += await env.trust.check(mount.source, image, owner=env.images.event_owner)
     return warnings
 
 

@@ -40,16 +40,16 @@ class ImageChecker:
         self._finder = ProofFinder(images, self.verifier)
         self._searches: dict[tuple[_Key, AuthConfig | None], asyncio.Task[StoredProof | str]] = {}
         # In warn mode, containers of an unsigned image must not each wait for the registry.
-        self._problems: TtlCache[_Key, str] = TtlCache(_WARNING_TTL_S)
+        self._problems: TtlCache[tuple[_Key, str], str] = TtlCache(_WARNING_TTL_S)
 
     async def check(
-        self, policy: TrustPolicy, ref: str, image: ImageRecord, auth: AuthConfig | None
+        self, policy: TrustPolicy, ref: str, image: ImageRecord, auth: AuthConfig | None, owner: str
     ) -> list[str]:
         """Implement `TrustEnforcer.check` for one policy."""
         names, rule = self._select_rule(policy, ref, image)
         if not rule.mode.needs_signature or self._find_accepted(image, names, rule):
             return []
-        key = _build_key(image, names, rule)
+        key = _build_key(image, names, rule), owner  # each owner gets an event
         problem = self._problems.get(key) if rule.mode is TrustMode.WARN else None
         if problem is None:
             outcome = await self._search(image, names, rule, auth)
@@ -57,7 +57,7 @@ class ImageChecker:
                 return []
             problem = outcome
             if rule.mode is TrustMode.REFUSE or self._problems.get(key) != problem:
-                self._report(image, ref, rule, problem)
+                self._report(image, ref, rule, problem, owner)
             self._problems.put(key, problem)
         message = self._describe_violation(policy, ref, names, rule, problem)
         if rule.mode is TrustMode.REFUSE:
@@ -133,10 +133,12 @@ class ImageChecker:
             return message
         return f"{message}, and applies because the image was not pulled from {name.name}"
 
-    def _report(self, image: ImageRecord, ref: str, rule: RuleMatch, problem: str) -> None:
+    def _report(
+        self, image: ImageRecord, ref: str, rule: RuleMatch, problem: str, owner: str
+    ) -> None:
         attributes = {"name": ref, "mode": rule.mode.value, "rule": rule.pattern, "reason": problem}
         log.warning("trust.image_untrusted", image=ref, mode=rule.mode.value, reason=problem)
-        self._images.events.publish("image", "untrusted", image.id, attributes)
+        self._images.events.publish("image", "untrusted", image.id, attributes, owner)
 
 
 def _build_key(image: ImageRecord, names: ImageNames, rule: RuleMatch) -> _Key:

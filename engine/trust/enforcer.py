@@ -89,13 +89,16 @@ class TrustEnforcer:
             log.info("trust.policy_changed", is_enabled=bool(document))
 
     async def check(
-        self, ref: str, image: ImageRecord, auth: AuthConfig | None = None
+        self, ref: str, image: ImageRecord, auth: AuthConfig | None = None, *, owner: str = ""
     ) -> list[str]:
-        """Admit an image that a client calls `ref`; return warnings. Errors: UntrustedImage."""
+        """Admit an image that a client calls `ref`; return warnings. Errors: UntrustedImage.
+
+        `owner` is the stack that owns the event `untrusted`.
+        """
         warnings = []
         for policy in self._list_policies():
             checker = await asyncio.shield(self._load_checker())
-            warnings += await checker.check(policy, ref, image, auth)
+            warnings += await checker.check(policy, ref, image, auth, owner)
         return warnings
 
     async def verify_pulled(

@@ -10,12 +10,13 @@ import pytest
 
 from api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
 from tests.docker_plugins import CONFIGS, needs_plugins
-from tests.integration.cluster.access import UserClient, apply_policy, log_in
+from tests.integration.cluster.access import UserClient, apply_policy, call_as_root, log_in
 from tests.integration.cluster.lan_registry import run_lan_registry
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
 from tests.integration.node.node import wait_until
 from tests.integration.node.registry import BINARY, htpasswd_auth
 from tests.manual.pages import example
+from tests.trust_policies import policy
 
 pytestmark = [needs_plugins, pytest.mark.skipif(BINARY is None, reason="needs docker-registry")]
 HOSTS = 2
@@ -261,3 +262,21 @@ def test_compose_builds_its_project(users, tmp_path):
 
     assert "blog-web:latest" in list_images(users.blog)
     users.blog.docker("rmi", "blog-web")
+
+
+def test_scope_sees_the_events_of_its_untrusted_images(swarm, users, registry):
+    image = f"{registry.host}/shop/unsigned:1"
+    registry.local.push("shop/unsigned", "1", [busybox_layer()])
+    call_as_root(swarm[0], "POST", "/cluster/trust", policy({f"{registry.host}/*": "warn release"}))
+
+    def list_events(user):
+        filters = ("--filter=type=image", "--filter=event=untrusted")
+        return user.docker("events", "--since=0", "--until=0s", *filters).stdout
+
+    try:
+        run = ("run", "--rm", image, "true")
+        wait_until(lambda: "warns of image" in users.shop.docker(*run).stderr, "the trust policy")
+        wait_until(lambda: image in list_events(users.viewer), "the event")
+        assert list_events(users.blog) == ""
+    finally:
+        call_as_root(swarm[0], "DELETE", "/cluster/trust")
