@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import faulthandler
 import gc
 import os
 import signal
@@ -59,6 +60,7 @@ def run(initial_config: DaemonConfig, read_config: ConfigReader) -> None:
     Errors:  SkepError if the daemon cannot start; all resources are released first.
     """
     _set_up_logs(initial_config)
+    faulthandler.enable()  # a crash in C code would otherwise leave no trace
     os.environ.update(initial_config.proxies)  # read by requests to registries and by `docker info`
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
     limit_malloc_arenas()

@@ -10,6 +10,7 @@ Exit code: 0 after a request to stop, 3 after removal from the cluster, 1 otherw
 from __future__ import annotations
 
 import asyncio
+import faulthandler
 import gc
 import os
 import signal
@@ -41,6 +42,7 @@ def main() -> int:
     """Run a manager until it exits; return the exit code."""
     options = parse_options(sys.argv[1:])
     configure_logging(options.log_level, options.log_format)
+    faulthandler.enable()  # a crash in C code would otherwise leave no trace
     os.umask(0o077)
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
     # These imports are slow, and --help does not need them.

@@ -72,5 +72,5 @@ def pytest_runtest_makereport():
         for host in LIVE_HOSTS:
             if host.process is not None and (status := host.process.poll()) is not None:
                 title = f"{host.hostname}'s daemon has ended with status {status}"
-                report.sections.append((title, host.log.read_text(errors="replace")[-6000:]))
+                report.sections.append((title, host.log.read_text(errors="replace")[-12_000:]))
     return report

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import resource
 import signal
 import socket
 import subprocess
@@ -93,6 +94,16 @@ def test_fd_address_without_a_passed_socket_is_an_error(node: Node) -> None:
 
     assert 0 != result.returncode
     assert "no such socket was passed by systemd" in result.stderr + result.stdout
+
+
+def test_crash_leaves_a_traceback_in_the_log(node: Node) -> None:
+    node.start()
+    resource.prlimit(node.process.pid, resource.RLIMIT_CORE, (0, 0))
+
+    node.process.send_signal(signal.SIGSEGV)
+
+    assert node.process.wait(30) == -signal.SIGSEGV
+    assert "Fatal Python error: Segmentation fault" in node.log.read_text()
 
 
 def test_reload_applies_the_configuration_and_emits_an_event(node: Node) -> None:
