@@ -215,7 +215,11 @@ def test_stack_is_debugged_through_the_manager_and_removed(swarm: Cluster, teams
     refuse(bob, "network", "rm", "web_default")
     bob.docker("network", "prune", "-f")
     assert "web_default" in alice.docker("network", "ls").stdout
-    alice.docker("stack", "rm", "web")
+    wait_until(  # nodes release the addresses of removed containers in the background
+        lambda: alice.docker("stack", "rm", "web", check=False).returncode == 0,
+        "the stack's removal",
+    )
+    assert "web_default" not in alice.docker("network", "ls").stdout
 
 
 def test_task_cannot_mount_another_scopes_volume(swarm: Cluster, teams: Teams) -> None:
