@@ -39,7 +39,7 @@ services:
     depends_on: [db]
     ports: ["8080:80"]
     volumes: ["data:/data:ro", "./compose.yaml:/etc/shop/compose.yaml:ro"]
-    healthcheck: {test: "wget -qO- http://db/rows", interval: 200ms, retries: 100}
+    healthcheck: {test: "wget -qO- http://db/rows", interval: 1s, retries: 30}
   sidecar:
     image: busybox
     command: sleep 999

@@ -47,7 +47,7 @@ STACK = """
 x-common: &common
   image: IMAGE
   secrets: [plain, template, generated, synced, leased, plugin]
-  healthcheck: {test: 'echo "$$PLAIN $$LEASED"', interval: 500ms}
+  healthcheck: {test: 'echo "$$PLAIN $$LEASED"', interval: 2s}
 services:
   restarted:
     <<: *common
