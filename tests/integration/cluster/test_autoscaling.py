@@ -6,6 +6,7 @@ All services start together, so that their waits overlap.
 import json
 import shutil
 import subprocess
+import time
 from contextlib import contextmanager
 
 import pytest
@@ -105,7 +106,7 @@ def test_services_grow_with_their_load_and_keep_the_count_in_deploys(swarm, mana
     events = (
         "events",
         "--since=10m",
-        "--until=0s",
+        f"--until={time.time():.9f}",
         "--filter=event=autoscale",
         "--format={{json .}}",
     )

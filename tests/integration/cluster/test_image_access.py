@@ -3,6 +3,7 @@
 import base64
 import json
 import re
+import time
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -92,7 +93,8 @@ def test_deployer_builds_runs_and_pushes_as_the_manual_says(swarm, users, regist
     assert "shop-api:1" in list_images(users.viewer)
     assert list_images(users.blog) == {"busybox:latest"}
     assert "scope.invalid/shop/docker.io/library/shop-api" in swarm[0].docker("images").stdout
-    events = ("events", "--since=0", "--until=0s", "--filter=type=image")
+    # The docker command would round `--until=0s` down to a whole second.
+    events = ("events", "--since=0", f"--until={time.time():.9f}", "--filter=type=image")
     assert "shop-api:1" in users.shop.docker(*events).stdout
     assert "shop-api" not in users.blog.docker(*events).stdout
 
