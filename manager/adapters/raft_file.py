@@ -4,7 +4,8 @@ SQLite in WAL mode with synchronous=FULL: a commit ends with an fsync of the wri
 Checkpoints run here, because SQLite's own hook ignores a failed fsync. Only one thread may write;
 `read_chunk` and `checkpoint` have their own connection for a second thread.
 
-Snapshots are stored in chunks, in the table `piece`.
+Snapshots are stored in chunks, in the table `piece`. raft_tables.py defines the tables with
+SQLAlchemy; the statements here use the sqlite3 driver, which takes a third of the time.
 """
 
 from __future__ import annotations
@@ -12,12 +13,10 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Final, Literal
 from urllib.parse import quote
 
 from msgspec.structs import replace
-from sqlalchemy import Connection, Engine, create_engine, event
-from sqlalchemy.pool import NullPool
 
 from manager.adapters.raft_mark import CommitMark
 from manager.adapters.raft_records import RecordCodec, SnapshotRecord, StateRecord
@@ -46,6 +45,14 @@ _PAYLOAD_COLUMN: Final = 3
 _CHECKPOINT_BYTES = 4 << 20
 _PAGE_BYTES = 4096
 _JOURNAL_LIMIT_BYTES = 16 << 20
+_PRAGMAS = (
+    "journal_mode = WAL",
+    "synchronous = FULL",
+    "wal_autocheckpoint = 0",
+    f"journal_size_limit = {_JOURNAL_LIMIT_BYTES}",
+    "busy_timeout = 5000",
+    "cache_size = -1000",  # small, since written pages are rarely read again
+)
 
 
 class RaftFile:
@@ -53,18 +60,14 @@ class RaftFile:
 
     def __init__(
         self,
-        engine: Engine,
-        connection: Connection,
+        writer: sqlite3.Connection,
+        reader: sqlite3.Connection,
         codec: RecordCodec,
         mark: CommitMark,
         state: StateRecord,
     ) -> None:
-        self._engine = engine
-        self._writer = connection
-        driver = connection.connection.driver_connection
-        assert isinstance(driver, sqlite3.Connection)
-        self._driver = driver
-        self._reader = engine.connect()
+        self._writer = writer
+        self._reader = reader
         self._codec = codec
         self._mark = mark
         self._state = state
@@ -77,45 +80,29 @@ class RaftFile:
 
     def write(self, batch: WriteBatch) -> None:
         """Write a batch in one transaction."""
-        if batch.snapshot is None:
-            self._write_entries(batch)
-            return
-        with self._writer.begin():
-            state = self._replace_log(self._state, batch.snapshot)
-            if batch.entries:
-                state = self._append(state, batch.entries)
-            state = self._put_state(_with_hard_state(state, batch))
-        self._on_commit(state)
-
-    def _write_entries(self, batch: WriteBatch) -> None:
-        """Write a batch without a snapshot.
-
-        This is the hot path of every cluster write, so it uses the sqlite3 driver directly, which
-        takes a third of the time that SQLAlchemy does. The first statement begins the transaction.
-        """
         state = self._state
-        try:
+        with self._writer:
+            if batch.snapshot is not None:
+                state = self._replace_log(state, batch.snapshot)
             if batch.entries:
                 state = self._append(state, batch.entries)
-            state = self._put_state(_with_hard_state(state, batch))
-            self._driver.commit()
-        except BaseException:
-            self._driver.rollback()
-            raise
+            if batch.hard_state is not None:
+                state = replace(state, hard_state=batch.hard_state)
+            state = self._put_state(state)
         self._on_commit(state)
 
     def write_chunk(self, handle: int, number: int, chunk: bytes) -> None:
         """Store a chunk of a staged snapshot."""
         payload, checksum = self._codec.seal_chunk(handle, number, chunk)
-        with self._writer.begin():
-            self._writer.exec_driver_sql(_INSERT_CHUNK, (handle, number, payload, checksum))
+        with self._writer:
+            self._writer.execute(_INSERT_CHUNK, (handle, number, payload, checksum))
         self._wal_bytes += len(payload) + _PAGE_BYTES
 
     def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
         """Commit the staged snapshot; return False if a newer one has already replaced the log."""
         if snapshot.meta.index < self._state.start_index:
             return False
-        with self._writer.begin():
+        with self._writer:
             state = self._put_state(self._put_snapshot(self._state, snapshot))
         self._on_commit(state)
         return True
@@ -124,11 +111,11 @@ class RaftFile:
         """Delete the entries up to an index, unless a received snapshot has replaced the log."""
         if index <= self._state.start_index:
             return
-        with self._writer.begin():
-            (term,) = self._writer.exec_driver_sql(
+        with self._writer:
+            (term,) = self._writer.execute(
                 "SELECT term FROM log WHERE position = ?", (index,)
-            ).one()
-            self._writer.exec_driver_sql("DELETE FROM log WHERE position <= ?", (index,))
+            ).fetchone()
+            self._writer.execute("DELETE FROM log WHERE position <= ?", (index,))
             state = self._put_state(replace(self._state, start_index=index, start_term=term))
         self._on_commit(state)
 
@@ -137,14 +124,14 @@ class RaftFile:
 
         Returns the index of the last re-encrypted entry, or None if there were no entries.
         """
-        with self._writer.begin():
-            rows = self._writer.exec_driver_sql(_SELECT_ENTRIES, (after, count)).all()
+        with self._writer:
+            rows = self._writer.execute(_SELECT_ENTRIES, (after, count)).fetchall()
             if not rows:
                 return None
             for row in rows:
                 entry = self._codec.open_entry(*row)
                 index, _term, _kind, payload, checksum = self._codec.seal_entry(entry)
-                self._writer.exec_driver_sql(_UPDATE_ENTRY, (payload, checksum, index))
+                self._writer.execute(_UPDATE_ENTRY, (payload, checksum, index))
             state = self._put_state(self._state)
         self._on_commit(state)
         self._wal_bytes += sum(len(row[_PAYLOAD_COLUMN]) for row in rows)
@@ -153,11 +140,11 @@ class RaftFile:
     def reseal_snapshot(self) -> None:
         """Re-encrypt the snapshot's header with the newest key."""
         handle = self._state.snapshot
-        with self._writer.begin():
-            if row := self._writer.exec_driver_sql(_SELECT_SNAPSHOT, (handle,)).one_or_none():
+        with self._writer:
+            if row := self._writer.execute(_SELECT_SNAPSHOT, (handle,)).fetchone():
                 record = self._codec.open_snapshot(handle, *row)
                 sealed = self._codec.seal_snapshot(handle, record)
-                self._writer.exec_driver_sql(_UPDATE_SNAPSHOT, (*sealed, handle))
+                self._writer.execute(_UPDATE_SNAPSHOT, (*sealed, handle))
             state = self._put_state(self._state)
         self._on_commit(state)
 
@@ -167,22 +154,22 @@ class RaftFile:
         Returns its handle and number, None if there is none. Includes chunks of staged snapshots,
         which may have been started with an older key.
         """
-        with self._writer.begin():
-            row = self._writer.exec_driver_sql(_SELECT_NEXT_CHUNK, after).one_or_none()
+        with self._writer:
+            row = self._writer.execute(_SELECT_NEXT_CHUNK, after).fetchone()
             if row is None:
                 return None
             handle, number, *old_record = row
             chunk = self._codec.open_chunk(handle, number, *old_record)
             sealed = self._codec.seal_chunk(handle, number, chunk)
-            self._writer.exec_driver_sql(_UPDATE_CHUNK, (*sealed, handle, number))
+            self._writer.execute(_UPDATE_CHUNK, (*sealed, handle, number))
         self._wal_bytes += len(chunk)
         return handle, number
 
     def delete_chunks(self, handle: int, count: int) -> bool:
         """Delete up to `count` chunks of a handle; return whether there may be more."""
         assert handle != self._state.snapshot, "cannot drop the current snapshot"
-        with self._writer.begin():
-            deleted = self._writer.exec_driver_sql(
+        with self._writer:
+            deleted = self._writer.execute(
                 "DELETE FROM piece WHERE handle = ? AND number IN "
                 "(SELECT number FROM piece WHERE handle = ? ORDER BY number LIMIT ?)",
                 (handle, handle, count),
@@ -192,8 +179,7 @@ class RaftFile:
 
     def read_chunk(self, handle: int, number: int) -> bytes:
         """Return a snapshot chunk. Errors: LookupError, CorruptRecord, DecryptionFailed."""
-        with self._reader.begin():
-            row = self._reader.exec_driver_sql(_SELECT_CHUNK, (handle, number)).one_or_none()
+        row = self._reader.execute(_SELECT_CHUNK, (handle, number)).fetchone()
         if row is None:
             raise LookupError(handle, number)
         return self._codec.open_chunk(handle, number, *row)
@@ -221,28 +207,26 @@ class RaftFile:
         """Close the file, which also merges the write-ahead log."""
         self._reader.close()
         self._writer.close()
-        self._engine.dispose()
         self._mark.close()
 
-    def _checkpoint(self, connection: Connection, mode: str) -> None:
+    def _checkpoint(self, connection: sqlite3.Connection, mode: str) -> None:
         self._wal_bytes = 0
-        connection.exec_driver_sql(f"PRAGMA wal_checkpoint({mode})").all()
-        connection.rollback()  # a pragma opens no transaction, but SQLAlchemy autobegins one
+        connection.execute(f"PRAGMA wal_checkpoint({mode})").fetchall()
         self._mark.sync()
 
     def _append(self, state: StateRecord, entries: Sequence[Entry]) -> StateRecord:
         first, last = entries[0].index, entries[-1]
         assert state.start_index < first <= state.last_index + 1, "entries leave a gap in the log"
         if first <= state.last_index:
-            self._driver.execute("DELETE FROM log WHERE position >= ?", (first,))
+            self._writer.execute("DELETE FROM log WHERE position >= ?", (first,))
         rows = [self._codec.seal_entry(entry) for entry in entries]
-        self._driver.executemany(_INSERT_ENTRY, rows)
+        self._writer.executemany(_INSERT_ENTRY, rows)
         self._wal_bytes += sum(len(row[_PAYLOAD_COLUMN]) for row in rows) + _PAGE_BYTES
         return replace(state, last_index=last.index, last_term=last.term)
 
     def _replace_log(self, state: StateRecord, snapshot: StoredSnapshot) -> StateRecord:
         last = EntryId(index=snapshot.meta.index, term=snapshot.meta.term)
-        self._writer.exec_driver_sql("DELETE FROM log")
+        self._writer.execute("DELETE FROM log")
         return replace(
             self._put_snapshot(state, snapshot),
             start_index=last.index,
@@ -258,13 +242,13 @@ class RaftFile:
             chunk_count=snapshot.chunk_count,
         )
         payload, checksum = self._codec.seal_snapshot(snapshot.handle, record)
-        self._writer.exec_driver_sql("DELETE FROM snapshot")
-        self._writer.exec_driver_sql(_INSERT_SNAPSHOT, (snapshot.handle, payload, checksum))
+        self._writer.execute("DELETE FROM snapshot")
+        self._writer.execute(_INSERT_SNAPSHOT, (snapshot.handle, payload, checksum))
         return replace(state, snapshot=snapshot.handle)
 
     def _put_state(self, state: StateRecord) -> StateRecord:
         state = replace(state, sequence=state.sequence + 1)
-        self._driver.execute(_UPDATE_STATE, self._codec.seal_state(state))
+        self._writer.execute(_UPDATE_STATE, self._codec.seal_state(state))
         return state
 
     def _on_commit(self, state: StateRecord) -> None:
@@ -273,37 +257,19 @@ class RaftFile:
         self._wal_bytes += 2 * _PAGE_BYTES
 
 
-def _with_hard_state(state: StateRecord, batch: WriteBatch) -> StateRecord:
-    return state if batch.hard_state is None else replace(state, hard_state=batch.hard_state)
-
-
-def connect(path: Path, mode: Literal["ro", "rw", "rwc"]) -> Engine:
-    """Return a SQLAlchemy engine for the file, without opening it yet.
+def connect(path: Path, mode: Literal["ro", "rw", "rwc"]) -> sqlite3.Connection:
+    """Open the file. In `with connection:`, the first change begins a transaction.
 
     mode:  SQLite's open mode. "ro" is read-only, and leaves even a damaged write-ahead log
            unchanged. "rw" needs an existing file, and "rwc" creates the file if necessary.
     """
     uri = f"file:{quote(str(path))}?mode={mode}"
     # Only one thread at a time uses the connection, but not always the same one.
-    engine = create_engine(
-        "sqlite://",
-        creator=lambda: sqlite3.connect(uri, uri=True, check_same_thread=False),
-        poolclass=NullPool,
-    )
-    if mode != "ro":
-        event.listen(engine, "connect", _set_pragmas)
-    return engine
-
-
-def _set_pragmas(connection: Any, _record: Any) -> None:
-    cursor = connection.cursor()
-    for pragma in (
-        "journal_mode = WAL",
-        "synchronous = FULL",
-        "wal_autocheckpoint = 0",
-        f"journal_size_limit = {_JOURNAL_LIMIT_BYTES}",
-        "busy_timeout = 5000",
-        "cache_size = -1000",  # small, since written pages are rarely read again
-    ):
-        cursor.execute(f"PRAGMA {pragma}")
-    cursor.close()
+    connection = sqlite3.connect(uri, uri=True, check_same_thread=False)
+    try:
+        for pragma in () if mode == "ro" else _PRAGMAS:
+            connection.execute(f"PRAGMA {pragma}").fetchall()
+    except BaseException:
+        connection.close()
+        raise
+    return connection

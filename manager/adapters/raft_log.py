@@ -16,10 +16,9 @@ from sqlite3 import Error as SqliteError
 from typing import TypeVar
 
 import structlog
-from sqlalchemy.exc import SQLAlchemyError
 
 from manager.adapters.raft_file import RaftFile
-from manager.adapters.raft_open import create_file, describe_error, has_file, open_file
+from manager.adapters.raft_open import create_file, has_file, open_file
 from manager.adapters.raft_records import CorruptRecord, RecordCodec
 from manager.adapters.serial_executor import SerialExecutor
 from manager.core.raft.messages import EntryId
@@ -100,8 +99,8 @@ class SqliteRaftStorage:
             return await loop.run_in_executor(
                 self._read_executor, self._file.read_chunk, handle, number
             )
-        except (CorruptRecord, DecryptionFailed, SQLAlchemyError) as error:
-            raise LogDamaged(f"the raft log {self._path}: {describe_error(error)}") from error
+        except (CorruptRecord, DecryptionFailed, SqliteError) as error:
+            raise LogDamaged(f"the raft log {self._path}: {error}") from error
 
     async def close(self) -> None:
         """Finish pending writes and close the log."""
@@ -143,8 +142,8 @@ class SqliteRaftStorage:
             raise self._failure
         try:
             return work()
-        except (SQLAlchemyError, SqliteError, OSError, CorruptRecord, DecryptionFailed) as error:
-            self._failure = LogFailed(f"the raft log {self._path} failed: {describe_error(error)}")
+        except (SqliteError, OSError, CorruptRecord, DecryptionFailed) as error:
+            self._failure = LogFailed(f"the raft log {self._path} failed: {error}")
             raise self._failure from error
 
     def _close(self) -> None:

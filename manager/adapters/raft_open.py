@@ -7,21 +7,36 @@ acknowledged entries breaks consensus for the whole cluster, while one missing m
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
+from sqlite3 import Connection
+from sqlite3 import Error as SqliteError
+from typing import Final
 
 import msgspec
-from sqlalchemy import Connection, inspect
-from sqlalchemy.exc import SQLAlchemyError
 
 from manager.adapters.raft_file import RaftFile, connect
 from manager.adapters.raft_mark import CommitMark, MarkDamaged, MarkLocked, create_mark
 from manager.adapters.raft_records import CorruptRecord, RecordCodec, StateRecord
-from manager.adapters.raft_tables import METADATA, STATE, NewerFileVersion, check_version, migrate
 from manager.core.raft.messages import Entry, EntryId
 from manager.ports.cipher import DecryptionFailed
 from manager.ports.raft_storage import LogDamaged, LogFailed, StoredLog, StoredSnapshot
 from process.atomic_files import fsync_paths
+
+FILE_VERSION: Final = 1
+"""The number of migrations in raft_tables.py, which is imported only to apply them."""
+TABLE_NAMES: Final = frozenset({"schema", "state", "log", "snapshot", "piece"})
+_SELECT_TABLES: Final = "SELECT name FROM sqlite_master WHERE type = 'table'"
+
+
+class NewerFileVersion(Exception):
+    """A newer release wrote the file."""
+
+    def __init__(self, version: int) -> None:
+        super().__init__(
+            f"it has version {version}, this release supports up to version {FILE_VERSION}"
+        )
 
 
 def create_file(path: Path, codec: RecordCodec, raft_id: int) -> None:
@@ -37,37 +52,30 @@ def create_file(path: Path, codec: RecordCodec, raft_id: int) -> None:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         create_mark(_mark_path(path))
         path.touch(mode=0o600)
-        engine = connect(path, "rwc")
-        try:
-            with engine.begin() as connection:
-                migrate(connection)
-                payload, checksum = codec.seal_state(StateRecord(raft_id=raft_id))
-                connection.execute(STATE.insert().values(id=1, payload=payload, checksum=checksum))
-        finally:
-            engine.dispose()
+        _migrate(path)
+        with closing(connect(path, "rw")) as connection, connection:
+            connection.execute(
+                "INSERT INTO state (id, payload, checksum) VALUES (1, ?, ?)",
+                codec.seal_state(StateRecord(raft_id=raft_id)),
+            )
         fsync_paths(path.parent)
-    except (SQLAlchemyError, OSError) as error:
-        raise LogFailed(
-            f"the raft log {path} cannot be created: {describe_error(error)}"
-        ) from error
+    except (SqliteError, OSError) as error:
+        raise LogFailed(f"the raft log {path} cannot be created: {error}") from error
 
 
 def has_file(path: Path) -> bool:
     """Return whether there is a log, intact or damaged; ignore an interrupted creation."""
     if not path.exists():
         return False
-    engine = connect(path, "ro")
     try:
-        with engine.connect() as connection:
-            tables = {*inspect(connection).get_table_names()}
-            if STATE.name not in tables:
+        with closing(connect(path, "ro")) as connection:
+            tables = {name for (name,) in connection.execute(_SELECT_TABLES)}
+            if "state" not in tables:
                 # A database with other tables belongs to another program.
-                return not tables <= METADATA.tables.keys()
-            return connection.exec_driver_sql("SELECT 1 FROM state").first() is not None
-    except SQLAlchemyError:
+                return not tables <= TABLE_NAMES
+            return connection.execute("SELECT 1 FROM state").fetchone() is not None
+    except SqliteError:
         return True
-    finally:
-        engine.dispose()
 
 
 def open_file(path: Path, codec: RecordCodec) -> tuple[RaftFile, StoredLog]:
@@ -82,50 +90,60 @@ def open_file(path: Path, codec: RecordCodec) -> tuple[RaftFile, StoredLog]:
             raise CorruptRecord(f"lacks its companion {_mark_path(path)}")
         mark = CommitMark(_mark_path(path))
         try:
-            state, stored = _verify(path, codec, mark)
+            version, state, stored = _verify(path, codec, mark)
+            if version < FILE_VERSION:
+                _migrate(path)
             return _open(path, codec, mark, state), stored
         except BaseException:
             mark.close()
             raise
 
 
-def describe_error(error: Exception) -> str:
-    """Return the message of the underlying sqlite3 error, without SQLAlchemy's additions."""
-    return str(getattr(error, "orig", None) or error)
+def _migrate(path: Path) -> None:
+    from manager.adapters.raft_tables import migrate  # noqa: PLC0415 - SQLAlchemy takes 13 MB
+
+    migrate(partial(connect, path, "rw"))
 
 
-def _verify(path: Path, codec: RecordCodec, mark: CommitMark) -> tuple[StateRecord, StoredLog]:
-    """Read and verify the whole file in read-only mode, without even checkpointing the WAL."""
-    engine = connect(path, "ro")
-    with engine.connect() as connection:
-        check_result = connection.exec_driver_sql("PRAGMA quick_check(1)").scalar_one()
+def _verify(path: Path, codec: RecordCodec, mark: CommitMark) -> tuple[int, StateRecord, StoredLog]:
+    """Return the file's version and its verified content, without even checkpointing the WAL."""
+    with closing(connect(path, "ro")) as connection:
+        (check_result,) = connection.execute("PRAGMA quick_check(1)").fetchone()
         if check_result != "ok":
             raise CorruptRecord(f"is damaged ({check_result})")
-        check_version(connection)
+        version = _read_version(connection)
         state, stored = _read(connection, codec)
     if state.sequence < mark.read():
         raise CorruptRecord("has lost records that were acknowledged")
-    return state, stored
+    return version, state, stored
+
+
+def _read_version(connection: Connection) -> int:
+    match connection.execute("SELECT version FROM schema").fetchall():
+        case [(int(version),)]:
+            if version > FILE_VERSION:
+                raise NewerFileVersion(version)
+            return version
+        case _:
+            raise CorruptRecord("has no valid version")
 
 
 def _open(path: Path, codec: RecordCodec, mark: CommitMark, state: StateRecord) -> RaftFile:
     """Open the file for writing, and delete the chunks of an interrupted snapshot."""
-    engine = connect(path, "rw")
-    connection = engine.connect()
+    writer = connect(path, "rw")
     try:
-        with connection.begin():
-            migrate(connection)
+        with writer:
             for statement in ("DELETE FROM snapshot", "DELETE FROM piece"):
-                connection.exec_driver_sql(f"{statement} WHERE handle != ?", (state.snapshot,))
+                writer.execute(f"{statement} WHERE handle != ?", (state.snapshot,))
         mark.write(state.sequence)
-        return RaftFile(engine, connection, codec, mark, state)
+        return RaftFile(writer, connect(path, "rw"), codec, mark, state)
     except BaseException:
-        connection.close()
+        writer.close()
         raise
 
 
 def _read(connection: Connection, codec: RecordCodec) -> tuple[StateRecord, StoredLog]:
-    row = connection.exec_driver_sql("SELECT payload, checksum FROM state").one_or_none()
+    row = connection.execute("SELECT payload, checksum FROM state").fetchone()
     if row is None:
         raise CorruptRecord("has no state")
     state = codec.open_state(*row)
@@ -140,7 +158,7 @@ def _read_entries(
     connection: Connection, codec: RecordCodec, state: StateRecord
 ) -> Iterator[Entry]:
     expected_index, term = state.start_index + 1, state.start_term
-    rows = connection.exec_driver_sql(
+    rows = connection.execute(
         "SELECT position, term, kind, payload, checksum FROM log ORDER BY position"
     )
     for row in rows:
@@ -158,15 +176,15 @@ def _read_entries(
 def _read_snapshot(connection: Connection, codec: RecordCodec, handle: int) -> StoredSnapshot:
     if not handle:
         return StoredSnapshot()
-    row = connection.exec_driver_sql(
+    row = connection.execute(
         "SELECT payload, checksum FROM snapshot WHERE handle = ?", (handle,)
-    ).one_or_none()
+    ).fetchone()
     if row is None:
         raise CorruptRecord("lacks its snapshot")
     record = codec.open_snapshot(handle, *row)
-    count = connection.exec_driver_sql(
+    (count,) = connection.execute(
         "SELECT count(*) FROM piece WHERE handle = ?", (handle,)
-    ).scalar_one()
+    ).fetchone()
     if count != record.chunk_count:
         raise CorruptRecord(f"has {count} of the {record.chunk_count} chunks of its snapshot")
     return StoredSnapshot(record.meta, record.encoded_member_table, record.chunk_count, handle)
@@ -216,8 +234,8 @@ def _translate_errors(path: Path) -> Iterator[None]:
         ) from error
     except CorruptRecord as error:
         raise _build_damage_error(path, str(error)) from error
-    except (SQLAlchemyError, OSError) as error:
-        raise _build_damage_error(path, f"cannot be read ({describe_error(error)})") from error
+    except (SqliteError, OSError) as error:
+        raise _build_damage_error(path, f"cannot be read ({error})") from error
 
 
 def _build_damage_error(path: Path, reason: str) -> LogDamaged:

@@ -7,6 +7,7 @@ transaction rewrites it.
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Callable, Sequence
 
 from sqlalchemy import (
@@ -16,11 +17,14 @@ from sqlalchemy import (
     LargeBinary,
     MetaData,
     Table,
+    create_engine,
     insert,
     inspect,
     select,
     update,
 )
+from sqlalchemy.exc import DBAPIError
+from sqlalchemy.pool import NullPool
 
 METADATA = MetaData()
 
@@ -62,33 +66,27 @@ CHUNK = Table(
 )
 
 
-class NewerFileVersion(Exception):
-    """A newer release wrote the file."""
-
-    def __init__(self, version: int, supported: int) -> None:
-        super().__init__(
-            f"it has version {version}, this release supports up to version {supported}"
-        )
-
-
 def _create_initial_tables(connection: Connection) -> None:
     """Version 1: the log, the state record, and a snapshot stored in chunks."""
     METADATA.create_all(connection, tables=[STATE, LOG, SNAPSHOT, CHUNK])
 
 
-# Never change a released migration: existing files may still need it.
+# Never change a released migration: existing files may still need it. A new one also raises
+# `FILE_VERSION` in raft_open.py.
 MIGRATIONS: Sequence[Callable[[Connection], None]] = (_create_initial_tables,)
 
 
-def check_version(connection: Connection) -> None:
-    """Check that this release can read the file. Errors: NewerFileVersion."""
-    version = connection.execute(select(SCHEMA.c.version)).scalar_one()
-    if version > len(MIGRATIONS):
-        raise NewerFileVersion(version, len(MIGRATIONS))
+def migrate(open_database: Callable[[], sqlite3.Connection]) -> None:
+    """Apply the pending migrations to a new or older file. Errors: sqlite3.Error."""
+    engine = create_engine("sqlite://", creator=open_database, poolclass=NullPool)
+    try:
+        with engine.begin() as connection:
+            _apply_migrations(connection)
+    except DBAPIError as error:
+        raise sqlite3.DatabaseError(str(error.orig)) from error
 
 
-def migrate(connection: Connection) -> None:
-    """Apply the pending migrations in the caller's transaction."""
+def _apply_migrations(connection: Connection) -> None:
     version = 0
     if inspect(connection).has_table(SCHEMA.name):
         version = connection.execute(select(SCHEMA.c.version)).scalar_one()

@@ -16,7 +16,7 @@ from agent.core.node_state import VERSION as NODE_VERSION
 from api import wire_version
 from api.formats import CLUSTER_SCHEMA, FILES
 from engine.adapters.migrate import STEPS as ENGINE_STEPS
-from manager.adapters.raft_tables import MIGRATIONS as RAFT_STEPS
+from manager.adapters import raft_open, raft_tables
 from manager.core.store import additions
 from manager.core.store.migrate import SCHEMA
 from pki.keyring import KeyFile
@@ -31,7 +31,7 @@ VERSIONS: Mapping[str, int] = {
     "tasks.db": len(ENGINE_STEPS),
     "node.json": NODE_VERSION,
     "keys.json": KeyFile(kek_digest="", keys=()).version,
-    "raft.db": len(RAFT_STEPS),
+    "raft.db": raft_open.FILE_VERSION,
     "cluster state": SCHEMA,
     "node messages": wire_version.VERSION,
 }
@@ -97,3 +97,8 @@ def test_docs_list_every_format_with_its_version() -> None:
     rows = dict(re.findall(r"^\| `?([^|`]+)`? \| (\d+) \|", FORMATS_PAGE.read_text(), re.MULTILINE))
 
     assert {name: str(version) for name, version in VERSIONS.items()}.items() <= rows.items()
+
+
+def test_raft_file_is_opened_with_the_version_and_tables_of_its_migrations() -> None:
+    assert len(raft_tables.MIGRATIONS) == raft_open.FILE_VERSION
+    assert raft_tables.METADATA.tables.keys() == raft_open.TABLE_NAMES
