@@ -18,13 +18,13 @@ import time
 import tracemalloc
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import IO
 
 from agent.stats.core.rates import build_report
 from agent.stats.kernel_counters import KernelCounters, TaskProcess
 from api.ids import new_object_id
 from api.types.usage import Usage, UsageSample
-from bench.control_plane import cluster, cpu_s, spec
+from bench.scale.fleet import Fleet
+from bench.scale.managers import build_spec, read_cpu_s, run_cluster
 from bench.servers import Skep
 from bench.store import Report
 from manager.stats.core.series import RETENTION_S, SeriesTable
@@ -37,6 +37,7 @@ from tests.integration.node.images import busybox_archive
 _PERIOD_S = 5.0
 _ROUNDS = 3
 _MAX_POLLS = 60
+_TIMEOUT_S = 120.0
 _SERVICES = 20
 _SERVICES_PATH = "/cluster/stats/services"
 _NODE_TASKS = 100
@@ -49,10 +50,10 @@ _QUERIES = {
 
 def measure_cpu_percent(pid: int, work: Callable[[], object], repeats: int = 1) -> float:
     """Return a process's CPU time during `work`, as a share of one period."""
-    before_s = cpu_s(pid)
+    before_s = read_cpu_s(pid)
     for _ in range(repeats):
         work()
-    return (cpu_s(pid) - before_s) / repeats / _PERIOD_S * 100
+    return (read_cpu_s(pid) - before_s) / repeats / _PERIOD_S * 100
 
 
 def measure_query(report: Report, manager: ManagerProcess, name: str, path: str) -> None:
@@ -71,12 +72,11 @@ def measure_query(report: Report, manager: ManagerProcess, name: str, path: str)
     report.add("  longest wait of another request", max(waits_s) * 1e3, "ms", 100, least=False)
 
 
-def start_tasks(manager: ManagerProcess, progress: IO[bytes], tasks: int) -> None:
+def start_tasks(manager: ManagerProcess, fleet: Fleet, tasks: int) -> None:
     """Create services, and wait until all their tasks have samples."""
     for number in range(_SERVICES):
-        manager.request("POST", "/services/create", spec(f"web{number}", tasks // _SERVICES))
-    while int(progress.readline().split()[0]) < tasks:
-        pass
+        manager.request("POST", "/services/create", build_spec(f"web{number}", tasks // _SERVICES))
+    fleet.wait_until(lambda counts: counts.tasks_started >= tasks, _TIMEOUT_S)
     for _ in range(_MAX_POLLS):
         time.sleep(1)
         if sum(item["SampledTasks"] for item in manager.get(_SERVICES_PATH)["Items"]) == tasks:
@@ -170,9 +170,10 @@ def main() -> int:
     if options.node:
         measure_node(report)
         return int(report.missed > 0)
-    with cluster(options.agents) as (manager, progress, agents_pid):
-        start_tasks(manager, progress, options.tasks)
-        measure_leader(report, manager, agents_pid)
+    with run_cluster(1) as (manager,), Fleet(manager, options.agents) as fleet:
+        fleet.wait_for_sessions(_TIMEOUT_S)
+        start_tasks(manager, fleet, options.tasks)
+        measure_leader(report, manager, fleet.process.pid)
     task_bytes = measure_series_bytes(TASK_STEP_S, 2000)
     report.add("an hour of a task", task_bytes, "bytes", 400, least=False)
     report.add_info("an hour of a node or service", measure_series_bytes(STEP_S, 200), "bytes")

@@ -72,10 +72,15 @@ _AVAILABILITIES = {
 class GrpcDispatchers:
     """Implements `DispatcherClientFactory`."""
 
+    def __init__(
+        self, open_channel: Callable[[str, Credentials], grpc.aio.Channel] = open_channel
+    ) -> None:
+        self._open_channel = open_channel
+
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return a client of the dispatcher at host:port."""
         return _GrpcDispatcher(
-            partial(open_channel, address, credentials),
+            partial(self._open_channel, address, credentials),
             partial(diagnose_handshake, address, credentials),
         )
 

@@ -1,0 +1,53 @@
+"""`make bench-scale`: measure real managers with simulated agents, at one size or at several.
+
+Prints each result with its target, and exits with 1 if a target is missed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+
+from bench.scale.fleet import Fleet
+from bench.scale.managers import run_cluster
+from bench.scale.phases import Run
+from bench.store import Report
+
+# Agents and tasks.
+CURVE = ((500, 25_000), (2_000, 100_000), (5_000, 250_000), (10_000, 1_000_000))
+_MIN_TIMEOUT_S = 120.0
+_TIMEOUT_PER_TASK_S = 0.001
+
+
+def measure(report: Report, options: argparse.Namespace, agents: int, tasks: int) -> None:
+    """Run all phases on a new cluster."""
+    print(f"\n{agents:,} agents, {tasks:,} tasks; managers: {options.managers}", flush=True)
+    timeout_s = _MIN_TIMEOUT_S + tasks * _TIMEOUT_PER_TASK_S
+    with run_cluster(options.managers) as managers, Fleet(managers[0], agents) as fleet:
+        run = Run(report, managers, fleet, timeout_s)
+        run.connect_agents()
+        run.start_tasks(options.services, tasks // options.services)
+        if options.managers > 2 and not options.no_failover:
+            run.kill_leader()
+
+
+def main() -> int:
+    """Measure; return 1 if a target is missed."""
+    parser = argparse.ArgumentParser(prog="bench.scale", description=__doc__)
+    parser.add_argument("--agents", type=int, help="measure only this size")
+    parser.add_argument("--tasks", type=int, help="with --agents; default: 50 for each agent")
+    parser.add_argument("--services", type=int, default=50)
+    parser.add_argument("--managers", type=int, default=3)
+    parser.add_argument("--no-failover", action="store_true", help="do not kill the leader")
+    options = parser.parse_args()
+    if options.tasks and not options.agents:
+        parser.error("--tasks needs --agents")
+    sizes = [(options.agents, options.tasks or 50 * options.agents)] if options.agents else CURVE
+    report = Report()
+    for agents, tasks in sizes:
+        measure(report, options, agents, tasks)
+    return int(report.missed > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

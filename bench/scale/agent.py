@@ -1,0 +1,247 @@
+"""A simulated agent: a real certificate, the real session and all of its streams, but no engine.
+
+Thousands share the machine with the managers under test, so they decode only a task's ID and
+desired state, and report each task once, when it runs or has stopped.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Coroutine
+from dataclasses import dataclass
+from typing import Any
+
+import grpc.aio
+import msgspec
+
+from agent.adapters.dispatcher_client import GrpcDispatchers
+from agent.core.peers import ManagerPeers
+from agent.ports.dispatcher import DispatcherClient, SessionClosed, SessionMessage, SessionRequest
+from agent.swarm.session import ManagerSession, SessionEnv
+from api.errors import SkepError
+from api.types.gateway import GatewayReport
+from api.types.nodes import EngineDescription, NodeDescription, Platform
+from api.types.resources import ResourceObject
+from api.types.tasks import ContainerStatus, TaskState, TaskStatus
+from api.wire_version import version_plugins
+from pki.channels import Credentials, open_channel
+from process.clock import SystemClock
+from protos.errors import translate_rpc_errors
+from protos.skep.v1 import dispatcher_pb2 as wire
+from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
+from protos.skep.v1.overlay_pb2 import OverlayRequest
+from protos.skep.v1.overlay_pb2_grpc import OverlayStub
+
+_CONTAINER_START_S = 0.1
+_SAMPLE = wire.UsageSample(
+    window_s=4.5,
+    cpu_cores=0.25,
+    memory_bytes=100e6,
+    receive_bytes_per_s=20e3,
+    transmit_bytes_per_s=50e3,
+)
+_STOPPED = msgspec.msgpack.encode(TaskStatus(State=TaskState.SHUTDOWN, Message="shutdown"))
+
+
+class _Task(msgspec.Struct, frozen=True, gc=False):
+    """The fields of an AssignedTask that the simulation needs."""
+
+    ID: str
+    DesiredState: TaskState = TaskState.RUNNING
+
+
+_task_decoder = msgspec.msgpack.Decoder(_Task)
+
+
+class Counts(msgspec.Struct):
+    """Totals over all agents.
+
+    A session counts once its assignments have arrived, and a task once its report is stored.
+    """
+
+    sessions: int = 0
+    sessions_lost: int = 0
+    tasks_started: int = 0
+    tasks_stopped: int = 0
+    last_error: str = ""
+
+
+@dataclass
+class Shared:
+    """The state that all agents of a process share."""
+
+    counts: Counts
+    sends_samples: bool = True
+
+
+class SimulatedAgent:
+    """A node that follows the leader, and reports its tasks as running."""
+
+    def __init__(self, number: int, address: str, credentials: Credentials, shared: Shared) -> None:
+        self._number = number
+        self._peers = ManagerPeers().with_address("", address)
+        self._credentials = credentials
+        self._shared = shared
+        self._running: set[str] = set()
+        # Whether each task with an unreported change should run.
+        self._unreported: dict[str, bool] = {}
+        self._has_unreported = asyncio.Event()
+        self._usage = wire.UsageReport(node=_SAMPLE)
+
+    async def run(self) -> None:
+        """Keep a session until cancelled."""
+        env = SessionEnv(
+            dispatchers=GrpcDispatchers(self._open_channel),
+            clock=SystemClock(),
+            random=random.random,
+            credentials=lambda: self._credentials,
+            credentials_changed=_wait_forever,
+            build_request=self._build_request,
+            on_message=self._ignore_message,
+            on_session_lost=self._record_error,
+            session_loops=self._list_session_loops,
+            send_heartbeat=self._send_heartbeat,
+        )
+        await ManagerSession(env, self._peers).run()
+
+    def _open_channel(self, address: str, credentials: Credentials) -> grpc.aio.Channel:
+        self._channel = open_channel(address, credentials)
+        self._dispatcher = DispatcherStub(self._channel)
+        return self._channel
+
+    async def _build_request(self, previous_session_id: str) -> SessionRequest:
+        description = NodeDescription(
+            Hostname=f"node{self._number}",
+            Platform=Platform("x86_64", "linux"),
+            Resources=ResourceObject(NanoCPUs=8 * 10**9, MemoryBytes=16 << 30),
+            Engine=EngineDescription(EngineVersion="0.3.0", Plugins=list(version_plugins())),
+        )
+        return SessionRequest(
+            description=description,
+            previous_session_id=previous_session_id,
+            address="127.0.0.1",
+            data_path_address=f"127.1.{self._number // 250}.{self._number % 250 + 1}",
+        )
+
+    async def _ignore_message(self, _message: SessionMessage) -> None:
+        pass
+
+    def _record_error(self, error: SkepError) -> None:
+        self._shared.counts.last_error = error.message
+
+    def _list_session_loops(
+        self, client: DispatcherClient, session_id: str
+    ) -> list[Coroutine[Any, Any, None]]:
+        return [
+            self._watch_assignments(session_id),
+            self._report_statuses(session_id),
+            self._watch_overlays(client, session_id),
+            self._listen_for_orders(client, session_id),
+        ]
+
+    async def _send_heartbeat(
+        self, _client: DispatcherClient, session_id: str, timeout_s: float
+    ) -> float:
+        usage = self._usage if self._shared.sends_samples else None
+        request = wire.HeartbeatRequest(session_id=session_id, usage=usage)
+        with translate_rpc_errors():
+            response = await self._dispatcher.Heartbeat(request, timeout=timeout_s)
+        return response.period_ms / 1000
+
+    async def _watch_assignments(self, session_id: str) -> None:
+        counts, is_counted = self._shared.counts, False
+        call = self._dispatcher.Assignments(wire.AssignmentsRequest(session_id=session_id))
+        try:
+            with translate_rpc_errors():
+                async for message in call:
+                    self._apply_assignments(message)
+                    counts.sessions += not is_counted
+                    is_counted = True
+        finally:
+            counts.sessions -= is_counted
+            counts.sessions_lost += is_counted
+            call.cancel()
+        raise SessionClosed
+
+    def _apply_assignments(self, message: wire.AssignmentsMessage) -> None:
+        for item in message.set:
+            if item.key.kind == wire.ASSIGNMENT_KIND_TASK:
+                task = _task_decoder.decode(item.value.msgpack)
+                if task.DesiredState > TaskState.COMPLETE:
+                    self._unreported[task.ID] = False
+                elif task.DesiredState >= TaskState.RUNNING and task.ID not in self._running:
+                    self._unreported[task.ID] = True
+        if self._unreported:
+            self._has_unreported.set()
+
+    async def _report_statuses(self, session_id: str) -> None:
+        while True:
+            if not self._unreported:
+                self._has_unreported.clear()
+                await self._has_unreported.wait()
+            await asyncio.sleep(_CONTAINER_START_S)
+            reports = dict(self._unreported)
+            request = wire.UpdateTaskStatusRequest(session_id=session_id)
+            for task_id, should_run in reports.items():
+                status = request.updates.add(task_id=task_id).status
+                status.version = 1
+                status.msgpack = _encode_running(task_id) if should_run else _STOPPED
+            with translate_rpc_errors():
+                await self._dispatcher.UpdateTaskStatus(request)
+            self._record_reports(reports)
+
+    def _record_reports(self, reports: dict[str, bool]) -> None:
+        counts = self._shared.counts
+        for task_id, should_run in reports.items():
+            if self._unreported[task_id] == should_run:
+                del self._unreported[task_id]
+            if should_run:
+                self._running.add(task_id)
+                self._add_sample(task_id)
+                counts.tasks_started += 1
+            elif task_id in self._running:
+                self._running.remove(task_id)
+                counts.tasks_stopped += 1
+        if not all(reports.values()):
+            self._usage = wire.UsageReport(node=_SAMPLE)
+            for task_id in self._running:
+                self._add_sample(task_id)
+
+    def _add_sample(self, task_id: str) -> None:
+        self._usage.tasks.append(_SAMPLE)
+        self._usage.tasks[-1].task_id = task_id
+
+    async def _watch_overlays(self, client: DispatcherClient, session_id: str) -> None:
+        request = OverlayRequest(session_id=session_id, takes_targets=True)
+        call = OverlayStub(self._channel).Watch(request)
+        is_first = True
+        try:
+            with translate_rpc_errors():
+                async for message in call:
+                    if message.has_more:
+                        continue
+                    await client.confirm_overlays(session_id, message.sequence)
+                    if is_first:
+                        await client.keep_attachments(session_id, ())
+                        await client.report_gateway(session_id, GatewayReport())
+                    is_first = False
+        finally:
+            call.cancel()
+        raise SessionClosed
+
+    async def _listen_for_orders(self, client: DispatcherClient, session_id: str) -> None:
+        async for _ in client.listen_orders(session_id):
+            pass
+        raise SessionClosed
+
+
+async def _wait_forever(_credentials: Credentials) -> None:
+    await asyncio.Event().wait()
+
+
+def _encode_running(task_id: str) -> bytes:
+    container = ContainerStatus(ContainerID=task_id.encode().hex().ljust(64, "0"), PID=40_000)
+    return msgspec.msgpack.encode(
+        TaskStatus(State=TaskState.RUNNING, Message="started", ContainerStatus=container)
+    )

@@ -1,0 +1,84 @@
+"""`python -m bench.scale.fleet_process ADDRESS TOKEN COUNT`: run simulated agents in one process.
+
+It prints the agents' counts as a line of JSON after each change, until its standard input closes.
+SIGUSR1 switches the samples in heartbeats off, and SIGUSR2 on again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import logging
+import resource
+import signal
+import sys
+
+import msgspec
+import structlog
+import uvloop
+
+from bench.scale.agent import Counts, Shared, SimulatedAgent
+from pki.certificates import new_csr
+from pki.channels import Credentials
+from pki.join_channel import open_join_channel
+from pki.keys import key_to_pem, new_key
+from pki.tokens import parse_join_token
+from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
+from protos.skep.v1.ca_pb2_grpc import CAStub
+
+_MAX_CONCURRENT_JOINS = 20
+_PRINT_INTERVAL_S = 0.02
+
+
+async def join_nodes(address: str, token: str, count: int) -> list[Credentials]:
+    """Join `count` nodes, and return their credentials."""
+    slots = asyncio.Semaphore(_MAX_CONCURRENT_JOINS)
+    async with open_join_channel(address, parse_join_token(token)) as channel:
+
+        async def join_node() -> Credentials:
+            async with slots:
+                key = new_key()
+                request = IssueNodeCertificateRequest(signing_request=new_csr(key), token=token)
+                issued = await CAStub(channel).IssueNodeCertificate(request, timeout=60)
+            return Credentials(roots=issued.roots, chain=issued.chain, key=key_to_pem(key))
+
+        return list(await asyncio.gather(*(join_node() for _ in range(count))))
+
+
+async def print_counts(counts: Counts) -> None:
+    """Print the counts whenever they have changed."""
+    last = b""
+    while True:
+        if (line := msgspec.json.encode(counts)) != last:
+            print(line.decode(), flush=True)
+            last = line
+        await asyncio.sleep(_PRINT_INTERVAL_S)
+
+
+async def main(address: str, token: str, count: int) -> None:
+    """Join all agents, and then start them at the same moment."""
+    shared = Shared(Counts())
+    loop = asyncio.get_running_loop()
+    for signum, sends_samples in ((signal.SIGUSR1, False), (signal.SIGUSR2, True)):
+        loop.add_signal_handler(signum, setattr, shared, "sends_samples", sends_samples)
+    input_closed = asyncio.Event()
+    loop.add_reader(sys.stdin, input_closed.set)
+    agents = [
+        SimulatedAgent(number, address, credentials, shared)
+        for number, credentials in enumerate(await join_nodes(address, token, count))
+    ]
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(agent.run()) for agent in agents]
+        tasks.append(group.create_task(print_counts(shared.counts)))
+        await input_closed.wait()
+        for task in tasks:
+            task.cancel()
+
+
+if __name__ == "__main__":
+    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
+    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
+    # A full collection would stop all agents at once for seconds, which separate hosts never do.
+    gc.set_threshold(50_000, 10, 1_000_000)
+    uvloop.run(main(sys.argv[1], sys.argv[2], int(sys.argv[3])))
