@@ -7,7 +7,6 @@ Source: docker service create, `--hostname`, `--env` and `--mount` may contain p
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import cache
 
 from msgspec import Struct, UnsetType, field
 from msgspec.structs import replace
@@ -66,12 +65,15 @@ class TemplateContext(Struct, frozen=True, kw_only=True):
 
 def build_expander(context: TemplateContext, budget: Budget) -> Expand:
     """Return a function that expands the placeholders of a text, or raises TemplateError."""
-    get_data = cache(context.to_record)
+    record = None
 
     def expand(text: str) -> str:
+        nonlocal record
         if "{{" not in text:
             return text
-        output = render(TEMPLATE_NAME, text.encode(), get_data(), PLACEHOLDER_FUNCTIONS, budget)
+        if record is None:
+            record = context.to_record()
+        output = render(TEMPLATE_NAME, text.encode(), record, PLACEHOLDER_FUNCTIONS, budget)
         return output.decode(errors="replace")
 
     return expand

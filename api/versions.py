@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from typing import Any
 
 from api.errors import InvalidArgument
@@ -58,12 +59,17 @@ def split_version(path: str) -> tuple[Version, str]:
     match = _VERSION_PREFIX.match(path)
     if match is None:
         return CURRENT, path
-    version = (int(match[1]), int(match[2] or 0))
+    return _parse_version(match[1], match[2]), path[match.end() :]
+
+
+@lru_cache(maxsize=64)
+def _parse_version(major: str, minor: str | None) -> Version:
+    version = (int(major), int(minor or 0))
     if version < MINIMUM:
         raise VersionTooOld(version)
     if version > CURRENT:
         raise VersionTooNew(version)
-    return version, path[match.end() :]
+    return version
 
 
 def get_api_version(request: Any) -> Version:

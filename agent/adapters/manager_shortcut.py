@@ -22,16 +22,18 @@ from api.access.table import find_operation
 from api.http.shortcut import Downstream, Relay
 
 _BODY_LIMIT_BYTES = 256 << 10
-_SIMPLE_HEAD = re.compile(
+_REQUEST_LINE = re.compile(
     rb"(GET|POST|DELETE) (?:/v1\.[0-9]{1,3})?(/[!-$&->@-~]{1,256})(?:\?[!-~]*)? HTTP/1\.1\r\n"
-    rb"(?:[-!#$%&'*+.^_`|~0-9A-Za-z]+:[^\r\n\0]*\r\n)*\r\n"
 )
-_UNSUPPORTED_HEADER = re.compile(
-    rb"\r\n(?:transfer-encoding|expect|upgrade|connection|te|trailer|authorization):", re.IGNORECASE
+_PLAIN_HEADERS = (
+    rb"(?:(?!(?:transfer-encoding|expect|upgrade|connection|te|trailer|authorization):"
+    rb"|content-length)[-!#$%&'*+.^_`|~0-9a-z]+:[^\r\n\0]*\r\n)*"
+)
+# Headers in lower case, with at most one Content-Length.
+_SIMPLE_HEADERS = re.compile(
+    rb"%b(?:content-length:[ \t]*([0-9]{1,6})[ \t]*\r\n%b)?\r\n" % (_PLAIN_HEADERS, _PLAIN_HEADERS)
 )
 _LEGACY_SERVICE_POST = re.compile(rb"POST /v1\.0?[012]?[0-9]/services/")
-_CONTENT_LENGTH = re.compile(rb"\r\ncontent-length:[ \t]*([0-9]{1,6})[ \t]*(?=\r\n)", re.IGNORECASE)
-_CONTENT_LENGTH_NAME = re.compile(rb"\r\ncontent-length", re.IGNORECASE)
 
 
 class ManagerShortcut:
@@ -43,18 +45,15 @@ class ManagerShortcut:
 
     def body_length(self, head: bytes) -> int | None:
         """Return the body length if the request qualifies for the fast path, otherwise None."""
-        simple = _SIMPLE_HEAD.fullmatch(head)
-        if simple is None or not _is_eligible(*simple.groups()) or _UNSUPPORTED_HEADER.search(head):
+        line = _REQUEST_LINE.match(head)
+        if line is None or not _is_eligible(line[1], line[2]):
             return None
         if _LEGACY_SERVICE_POST.match(head):
             return None  # before API 1.30, the manager proxy must pin the service's image
-        length_headers = _CONTENT_LENGTH_NAME.findall(head)
-        if not length_headers:
-            return 0
-        match = _CONTENT_LENGTH.search(head)
-        if match is None or len(length_headers) > 1 or int(match[1]) > _BODY_LIMIT_BYTES:
+        headers = _SIMPLE_HEADERS.fullmatch(head.lower(), line.end())
+        if headers is None or (length := int(headers[1] or 0)) > _BODY_LIMIT_BYTES:
             return None
-        return int(match[1])
+        return length
 
     def forward(self, request: bytes, downstream: Downstream) -> Relay | None:
         """Forward a request over an idle connection; return None if there is none."""

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum, auto
+
+from msgspec import Struct
 
 from api.errors import SkepError
 from api.swarm_errors import (
@@ -26,8 +27,7 @@ class ManagerPhase(Enum):
     SERVING = auto()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SwarmStatus:
+class SwarmStatus(Struct, frozen=True, kw_only=True):
     """A node's swarm status; outside a swarm, all fields have their defaults.
 
     `role` is the role in the node's certificate, or None without a certificate. `has_session` means

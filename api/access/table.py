@@ -8,6 +8,7 @@ decide by it. A test fails for a route without a row, and for a row without a ro
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Final
 
 from api.access.operation import Operation, Reach, Server, Transfer
@@ -311,6 +312,7 @@ for _operation in OPERATIONS:
     _INDEX.add(_operation.method, _operation.path, _operation)
 
 
+@lru_cache(maxsize=16)  # each middleware looks up the same request
 def find_operation(method: str, path: str) -> tuple[Operation, str] | None:
     """Return a request's operation and target, or None. `path` has no API version."""
     match = _INDEX.find(method, path)

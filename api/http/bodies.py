@@ -131,25 +131,35 @@ async def read_json(request: Request) -> bytes:
     """
     raw = await read_body(request)
     if raw:
-        _check_content_type(request.headers.get("content-type", ""))
+        _check_content_type(get_header(request.scope, b"content-type"))
     return raw
 
 
 async def read_body(request: Request, limit_bytes: int = JSON_LIMIT_BYTES) -> bytes:
     """Return the body of a request, b"" when it has none. Errors: BodyTooLarge."""
-    if request.headers.get("content-length", "") == "0":
+    length = get_header(request.scope, b"content-length")
+    if length == "0":
         return b""
-    chunks: list[bytes] = []
-    size = 0
-    if int(request.headers.get("content-length", "0")) > limit_bytes:
+    if length and int(length) > limit_bytes:
         raise BodyTooLarge(limit_bytes)
-    with suppress(ClientDisconnect):
-        async for chunk in request.stream():
-            size += len(chunk)
-            if size > limit_bytes:
-                raise BodyTooLarge(limit_bytes)
-            chunks.append(chunk)
+    chunks: list[bytes] = []
+    size, has_more = 0, True
+    while has_more:  # a disconnect also ends the body
+        message = await request.receive()
+        chunks.append(message.get("body", b""))
+        size, has_more = size + len(chunks[-1]), message.get("more_body", False)
+        if size > limit_bytes:
+            raise BodyTooLarge(limit_bytes)
     return b"".join(chunks)
+
+
+def get_header(scope: Scope, name: bytes) -> str:
+    """Return a request's first header of this lower-case name, or "". Faster than Starlette."""
+    headers: list[tuple[bytes, bytes]] = scope["headers"]
+    for header_name, value in headers:
+        if header_name == name:
+            return value.decode("latin-1")
+    return ""
 
 
 def replay_body(body: bytes, receive: Receive) -> Receive:

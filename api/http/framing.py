@@ -5,6 +5,9 @@ Later bytes are buffered. They become the next request once the response is comp
 of the raw stream if the connection is hijacked. The `Upgrade` header is removed before parsing, so
 that the body of an upgrade request is read like any other. The trailers of a chunked body are
 discarded.
+
+The parser's callbacks replace uvicorn's, which serve features that Skep lacks (pipelining,
+WebSockets, a root path), and start a task and a timer for each request.
 """
 
 from __future__ import annotations
@@ -13,14 +16,19 @@ import asyncio
 import re
 from enum import Enum, auto
 from typing import Any
+from urllib.parse import unquote
 
 import httptools
 from uvicorn.config import Config
-from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
+from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 from uvicorn.server import ServerState
 
 from api.http.hangup import HangupWatch
+from api.http.header_case import CanonicalHeaderTransport
+from api.http.hijack import CONNECTION_EXTENSION
+from api.http.peers import AUTHORIZATION_HEADER, take_bearer_token
 from api.http.raw_stream import RawStream
+from api.http.request_runner import RequestRunner
 
 HEAD_LIMIT_BYTES = 64 << 10
 READ_AHEAD_LIMIT_BYTES = 256 << 10
@@ -31,6 +39,7 @@ DRAIN_LIMIT_BYTES = 1 << 20
 DISCARD_LIMIT_BYTES = 32 << 20
 HEAD_TIMEOUT_S = 300.0
 
+_ASGI_VERSIONS = {"version": "3.0", "spec_version": "2.3"}
 _END_OF_HEAD = b"\r\n\r\n"
 _HEAD_TOO_LARGE = "431 Request Header Fields Too Large"
 _LAST_CHUNK = b"0\r\n\r\n"
@@ -77,21 +86,24 @@ class FramingProtocol(HttpToolsProtocol):
         self._has_unread_responses = False
         self._hangup_watch: HangupWatch | None = None
         self._head_timer: asyncio.TimerHandle | None = None
+        self._idle_timer: asyncio.TimerHandle | None = None
+        self._was_active = False
+        self._runner = RequestRunner(self.app, self.loop, self.tasks)
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override] # as uvicorn's own
-        """Start the timeout for the client's first request head."""
+        """Start the timeouts for the client's first request head, and for an idle connection."""
         super().connection_made(transport)
         self._head_timer = self.loop.call_later(HEAD_TIMEOUT_S, transport.abort)
+        self._idle_timer = self.loop.call_later(self.timeout_keep_alive, self._close_if_idle)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Wake the tasks that wait for a disconnect."""
         self.disconnected.set()
-        self._stop_watch_and_timer()
+        self._stop_serving()
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
         """Pass the current request's bytes to the parser, and buffer the rest."""
-        self._unset_keepalive_if_required()
         while data and not self._is_closing and not self.transport.is_closing():
             match self.phase:
                 case RequestPhase.HEAD:
@@ -121,27 +133,46 @@ class FramingProtocol(HttpToolsProtocol):
         self._hangup_watch = HangupWatch(self.transport, self.transport.abort)
         return True
 
-    def on_headers_complete(self) -> None:
-        """Note how the body is delimited, and start the request."""
-        for name, value in self.headers:
-            if name == b"content-length":
-                self._remaining_body_bytes = int(value)
-            elif name == b"transfer-encoding":
-                self._is_chunked = True
-        super().on_headers_complete()
-        self.headers = []  # uvicorn would add the trailers to the scope's headers
-        if self.wants_upgrade:
-            # After a refused upgrade, the remaining bytes were meant as raw data, and must not
-            # become a request.
-            self.cycle.keep_alive = False
-
     def on_message_begin(self) -> None:
         """Reset the per-request state. Errors: HttpParserError."""
         if self.phase is RequestPhase.CHUNKED_BODY:
             raise httptools.HttpParserError  # this head has bypassed `consume_head` and its limits
-        super().on_message_begin()
-        self._is_request_complete = self._is_chunked = False
-        self._remaining_body_bytes = self._drained_bytes = self._framing_bytes = 0
+        self.url = b""
+        self.headers = []
+        self._is_request_complete = False
+        self._drained_bytes = self._framing_bytes = 0
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        """Collect a header."""
+        self.headers.append((name.lower(), value))
+
+    def on_headers_complete(self) -> None:
+        """Note how the body is delimited, and start the request."""
+        fields = dict(self.headers)
+        self._remaining_body_bytes = int(fields.get(b"content-length", 0))
+        self._is_chunked = b"transfer-encoding" in fields
+        self.scope = scope = self._build_scope()
+        self.headers = []  # the trailers must not reach the scope
+        if AUTHORIZATION_HEADER in fields:
+            take_bearer_token(scope)
+        self.cycle = RequestResponseCycle(
+            scope,
+            CanonicalHeaderTransport(self.transport),  # type: ignore[arg-type] # it has the methods that uvicorn calls
+            self.flow,
+            self.logger,
+            self.access_logger,
+            access_log=False,
+            default_headers=self.server_state.default_headers,
+            message_event=asyncio.Event(),
+            expect_100_continue=fields.get(b"expect", b"").lower() == b"100-continue",
+            # After a refused upgrade, the remaining bytes were meant as raw data, and must not
+            # become a request.
+            keep_alive=not self.wants_upgrade
+            and scope["http_version"] != "1.0"
+            and self.parser.should_keep_alive(),
+            on_response=self.on_response_complete,
+        )
+        self._runner.start(self.cycle)
 
     def on_body(self, body: bytes) -> None:
         """Pass a part of the body to the application."""
@@ -150,12 +181,15 @@ class FramingProtocol(HttpToolsProtocol):
 
     def on_message_complete(self) -> None:
         """Record that the parser has reached the end of the request."""
-        super().on_message_complete()
         self._is_request_complete = True
+        self.cycle.more_body = False
+        self.cycle.message_event.set()
 
     def on_response_complete(self) -> None:
         """Process any input that was buffered during the response."""
-        super().on_response_complete()
+        self._was_active = True
+        if self.flow.read_paused and not self.transport.is_closing():
+            self.flow.resume_reading()
         if self.phase is RequestPhase.READ_AHEAD:
             self._read_next_request()
 
@@ -177,13 +211,15 @@ class FramingProtocol(HttpToolsProtocol):
         if end < 0:
             self.buffer_partial(buffered)
             return b""
-        self.buffer_partial(b"")
+        if self._head_timer is not None:
+            self.buffer_partial(b"")
         end += len(_END_OF_HEAD)
         head, rest = buffered[:end], buffered[end:]
         if head == HTTP2_PREFACE and self.cycle is None:
             head, self._has_http2_preface = _GRPC_UPGRADE_REQUEST, True
-        self.wants_upgrade = _CONNECTION_UPGRADE.search(head) is not None
-        self._feed(_UPGRADE_HEADER.sub(b"", head))
+        may_upgrade = b"upgrade" in head.lower()
+        self.wants_upgrade = may_upgrade and _CONNECTION_UPGRADE.search(head) is not None
+        self._feed(_UPGRADE_HEADER.sub(b"", head) if may_upgrade else head)
         self._start_body()
         return rest
 
@@ -195,6 +231,35 @@ class FramingProtocol(HttpToolsProtocol):
         elif not partial_request and self._head_timer is not None:
             self._head_timer.cancel()
             self._head_timer = None
+
+    def _build_scope(self) -> Any:
+        url = httptools.parse_url(self.url)
+        path = url.path.decode("ascii")
+        return {
+            "type": "http",
+            "asgi": _ASGI_VERSIONS,
+            "http_version": self.parser.get_http_version(),
+            "server": self.server,
+            "client": self.client,
+            "scheme": self.scheme,
+            "method": self.parser.get_method().decode("ascii"),
+            "root_path": "",
+            "path": unquote(path) if "%" in path else path,
+            "raw_path": url.path,
+            "query_string": url.query or b"",
+            "headers": self.headers,
+            "state": self.app_state.copy(),
+            "extensions": {CONNECTION_EXTENSION: self},
+        }
+
+    def _close_if_idle(self) -> None:
+        """Close the connection if it has served no request since the last call."""
+        is_serving = self.phase is not RequestPhase.HEAD or self.partial_request
+        if self._was_active or is_serving:
+            self._was_active = False
+            self._idle_timer = self.loop.call_later(self.timeout_keep_alive, self._close_if_idle)
+        else:
+            self.transport.close()
 
     def _read_next_request(self) -> None:
         """Process buffered input, unless its responses would pile up in the write buffer."""
@@ -272,8 +337,7 @@ class FramingProtocol(HttpToolsProtocol):
 
     def _close_gracefully(self) -> None:
         """Close the connection, but let a client that is still sending read the response first."""
-        self._stop_watch_and_timer()
-        self._unset_keepalive_if_required()
+        self._stop_serving()
         self.connections.discard(self)
         if self.cycle is not None:
             self.cycle.disconnected = not self.cycle.response_complete
@@ -285,7 +349,11 @@ class FramingProtocol(HttpToolsProtocol):
             stream.eof_received()
         stream.close(DISCARD_LIMIT_BYTES)
 
-    def _stop_watch_and_timer(self) -> None:
+    def _stop_serving(self) -> None:
+        """Release the watch, the timers and the task: the connection carries no more requests."""
+        self._runner.close()
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
         if self._hangup_watch is not None:
             self._hangup_watch.close()
         if self._head_timer is not None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from functools import cached_property, lru_cache, partial
+from functools import cached_property, partial
 from typing import Any
 
 from uvicorn.config import Config
@@ -12,19 +12,11 @@ from uvicorn.server import ServerState
 
 from api.access.principal import Principal
 from api.http.framing import HTTP2_PREFACE, FramingProtocol
-from api.http.header_case import CanonicalHeaderTransport
-from api.http.hijack import CONNECTION_EXTENSION
-from api.http.peers import AUTHORIZATION_HEADER, identify_peer, take_bearer_token
+from api.http.peers import identify_peer
 from api.http.principals import BEHIND_DAEMON_KEY
 from api.http.raw_stream import RawStream
 from api.http.send_buffer import enlarge_send_buffer
 from api.http.unix_peers import is_unix_peer, peer_process_name, start_group_lookup
-
-
-@lru_cache(maxsize=8)
-def encode_header_lines(headers: tuple[tuple[bytes, bytes], ...]) -> bytes:
-    """Encode headers as CRLF-terminated lines."""
-    return b"".join(name + b": " + value + b"\r\n" for name, value in headers)
 
 
 class HijackProtocol(FramingProtocol):
@@ -69,16 +61,6 @@ class HijackProtocol(FramingProtocol):
             return
         super().data_received(data)
 
-    def on_headers_complete(self) -> None:
-        """Start the request, with this connection and a token's principal in its scope."""
-        self.scope["extensions"] = {CONNECTION_EXTENSION: self}  # type: ignore[dict-item] # an extension of ours
-        for name, _ in self.headers:
-            if name == AUTHORIZATION_HEADER:
-                take_bearer_token(self.scope)  # type: ignore[arg-type] # uvicorn's type for a scope
-                break
-        super().on_headers_complete()
-        self.cycle.transport = CanonicalHeaderTransport(self.transport)  # type: ignore[assignment] # it has the methods that uvicorn calls
-
     @cached_property
     def principal(self) -> Principal:
         """The connection's peer."""
@@ -104,7 +86,7 @@ class HijackProtocol(FramingProtocol):
         if self.scope["method"] == "HEAD":
             content = b""
         self.transport.write(
-            STATUS_LINE[status] + self.default_header_lines() + headers + end + content
+            STATUS_LINE[status] + self.default_header_lines + headers + end + content
         )
         cycle.response_started = cycle.response_complete = True
         cycle.message_event.set()
@@ -116,11 +98,10 @@ class HijackProtocol(FramingProtocol):
         """Send the head and hand over the connection. Errors: ConnectionResetError."""
         if self.disconnected.is_set() or self.transport.is_closing():
             raise ConnectionResetError("the client has disconnected")
-        self._stop_watch_and_timer()
-        self._unset_keepalive_if_required()
+        self._stop_serving()
         stream = RawStream(self.transport, self.disconnected)
         if not self._has_http2_preface:
-            self.transport.write(head + self.default_header_lines() + b"\r\n")
+            self.transport.write(head + self.default_header_lines + b"\r\n")
         self.cycle.response_started = self.cycle.response_complete = True
         self.cycle.message_event.set()
         self.connections.discard(self)
@@ -139,9 +120,10 @@ class HijackProtocol(FramingProtocol):
         self.cycle.disconnected = True
         self.transport.abort()
 
+    @cached_property
     def default_header_lines(self) -> bytes:
-        """Return the headers of every response, as lines."""
-        return encode_header_lines(tuple(self.server_state.default_headers))
+        """The headers of every response, as lines that end in CRLF."""
+        return b"".join(b"%b: %b\r\n" % header for header in self.server_state.default_headers)
 
     def _resume_after_lookup(self, data: bytes, lookup: asyncio.Future[Principal]) -> None:
         if lookup.cancelled() or self.transport.is_closing():

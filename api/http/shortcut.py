@@ -134,7 +134,7 @@ class ShortcutProtocol(HijackProtocol):
         content = msgspec.json.encode({"message": error.message}) + b"\n"
         headers = b"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n" % len(content)
         self.transport.write(
-            STATUS_LINE[error.http] + self.default_header_lines() + headers + content
+            STATUS_LINE[error.http] + self.default_header_lines + headers + content
         )
         self.end_relay(keep_alive=True)
 

@@ -27,6 +27,8 @@ from manager.secrets.reload.core.admission import (
     check_signal_label,
 )
 
+_SKEP_PREFIX = "skep."
+
 
 def _check_rollout_http_labels(spec: ServiceSpec) -> None:
     check_split_labels(spec)
@@ -62,14 +64,20 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
     # Do not warn about a container label that is also set on the service, where it takes effect.
     exempt = [spec.Labels, *map(_container_labels, stored)]
     warnings += check_labels(_container_labels(spec), LabelScope.CONTAINER, exempt)
+    if any(key.startswith(_SKEP_PREFIX) for key in spec.Labels):
+        warnings += _check_feature_labels(spec, stored)
+    return warnings
+
+
+def _check_feature_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> list[str]:
+    """Validate the features that labels turn on, and return warnings. Errors: InvalidSpec."""
     check_ingress_labels(spec)
     check_order_label(spec)
     check_address_label(spec)
     validate_labels(spec.Labels, *(old.Labels for old in stored))
     parse_rollout_policy(spec)
     check_stateful_service(spec)
-    warnings += check_variable_labels(spec, stored)
-    warnings += check_reloadable(spec)
+    warnings = [*check_variable_labels(spec, stored), *check_reloadable(spec)]
     warnings += check_autoscaling(spec, stored)
     for prefix, check in _VALIDATORS.items():
         try:
