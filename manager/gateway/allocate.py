@@ -9,7 +9,7 @@ import structlog
 from msgspec.structs import replace
 
 from api.errors import SkepError
-from api.types.gateway import gateway_id
+from api.types.gateway import PORT_LABEL, gateway_id
 from manager.core.allocator.allocation import Allocation
 from manager.core.dispatcher.network_members import is_member
 from manager.core.objects.network import Network
@@ -23,6 +23,7 @@ from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.networks import GatewayNetworks
 from process.clock import Clock
+from process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 
@@ -30,18 +31,27 @@ _MIN_SCHEMA_VERSION = FIELDS[Node]["gateway_networks"]
 # How long a gateway stays on a network after its last route there is removed, so that in-flight
 # requests can finish.
 _LINGER_S = 30.0
+_MIN_RETRY_INTERVAL_S = 1.0
 
 
 class GatewayAllocator:
     """Allocates gateway addresses as part of the allocator loop, from the tasks' IPAM pools."""
 
-    def __init__(self, view: View, allocation: Allocation, clock: Clock) -> None:
+    def __init__(self, allocation: Allocation, clock: Clock) -> None:
         self._clock = clock
         self._linger_until_s: dict[str, float] = {}
         self._allocation = allocation
-        self._networks = GatewayNetworks(view, allocation.ingress_id)
-        self._dirty_nodes = {node.id for node in view.nodes}
+        self._networks = GatewayNetworks(allocation.ingress_id)
+        self._dirty_nodes: set[str] = set()
         self._retry_nodes: set[str] = set()
+        self._next_retry_s = 0.0
+
+    def resync(self, view: View) -> None:
+        """Read the networks that need gateways from all services, and enqueue all nodes."""
+        self._networks = GatewayNetworks(self._allocation.ingress_id)
+        for service in view.services.by(label=PORT_LABEL):
+            self._networks.record_service(view, service)
+        self._enqueue_all_nodes(view)
 
     def on_event(self, event: StoreEvent, view: View) -> None:
         """Enqueue the nodes that an event affects. Call this after `Allocation` has seen it."""
@@ -54,7 +64,7 @@ class GatewayAllocator:
             case Service() as service:
                 previous_networks = self._networks.service_networks(service.id)
                 if self._networks.record_service(view, service, is_deleted=is_deleted):
-                    self._dirty_nodes.update(node.id for node in view.nodes)
+                    self._enqueue_all_nodes(view)
                 if not is_deleted:
                     released_networks = previous_networks - self._networks.service_networks(
                         service.id
@@ -64,9 +74,9 @@ class GatewayAllocator:
                     )
             case Network() as network:
                 if network.spec.Ingress:
-                    self._networks = GatewayNetworks(view, self._allocation.ingress_id)
-                if network.spec.Ingress or is_deleted:
-                    self._dirty_nodes.update(node.id for node in view.nodes)
+                    self.resync(view)
+                elif is_deleted:
+                    self._enqueue_all_nodes(view)
             case Node() as node if event.old is None:
                 self._dirty_nodes.add(node.id)
 
@@ -75,16 +85,21 @@ class GatewayAllocator:
         """Whether `allocate_pending` must run again for a retry or a delayed release."""
         return bool(self._retry_nodes)
 
-    def allocate_pending(self, view: View) -> list[Callable[[Transaction], None]]:
+    async def allocate_pending(self, view: View) -> list[Callable[[Transaction], None]]:
         """Allocate addresses for the enqueued nodes, and return the store updates."""
-        node_ids, self._dirty_nodes = self._dirty_nodes | self._retry_nodes, set()
         now_s = self._clock.now_s()
+        node_ids, self._dirty_nodes = self._dirty_nodes, set()
+        if now_s >= self._next_retry_s:
+            self._next_retry_s = now_s + _MIN_RETRY_INTERVAL_S
+            node_ids |= self._retry_nodes
         self._linger_until_s = {
             network_id: until_s
             for network_id, until_s in self._linger_until_s.items()
             if until_s > now_s
         }
-        retry_node_ids, self._retry_nodes = self._retry_nodes, set()
+        retry_node_ids = node_ids & self._retry_nodes
+        self._retry_nodes -= retry_node_ids
+        time_slice = TimeSlice()
         changes: list[Callable[[Transaction], None]] = []
         for node in filter(None, map(view.nodes.get, sorted(node_ids))):
             attachments = list(
@@ -92,13 +107,16 @@ class GatewayAllocator:
             )
             if attachments != node.gateway_networks:
                 changes.append(partial(_save_attachments, node_id=node.id, attachments=attachments))
+            await time_slice.yield_if_over()
         return changes
+
+    def _enqueue_all_nodes(self, view: View) -> None:
+        self._dirty_nodes.update(node.id for node in view.nodes.scan())
 
     def _allocate_attachments(
         self, view: View, node: Node, *, is_retry: bool
     ) -> Iterator[TaskNetwork]:
-        tasks = (task for task in view.tasks.by(node=node.id) if is_member(task))
-        required_networks = set(self._networks.node_networks(node, tasks))
+        required_networks = set(self._networks.node_networks(node, _iter_live_tasks(view, node)))
         attached_networks = {attachment.network_id for attachment in node.gateway_networks}
         if (
             lingering_networks := (attached_networks & self._linger_until_s.keys())
@@ -119,6 +137,11 @@ class GatewayAllocator:
                     log.warning("gateway.not_allocated", node_id=node.id, reason=error.message)
                 continue
             yield TaskNetwork(network_id=network_id, addresses=addresses)
+
+
+def _iter_live_tasks(view: View, node: Node) -> Iterator[Task]:
+    """Read a node's tasks lazily, since most clusters need none of them here."""
+    yield from filter(is_member, view.tasks.by(node=node.id))
 
 
 def _save_attachments(tx: Transaction, node_id: str, attachments: list[TaskNetwork]) -> None:

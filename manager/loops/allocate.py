@@ -9,8 +9,9 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from api.types.cluster_networks import Endpoint
+from api.types.nodes import NodeState
 from api.types.tasks import TaskState
-from manager.core.allocator.allocation import Allocation, has_same_allocations
+from manager.core.allocator.allocation import Allocation, has_same_allocations, holds_addresses
 from manager.core.allocator.tasks import allocate_task, needs_addresses
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
@@ -26,10 +27,12 @@ from manager.gateway.allocate import GatewayAllocator
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
+from process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 
-_CHUNK_SIZE = 200
+_CHUNK_SIZE = 100
+_NO_MESH_PREFIX = "published ports do not reach other nodes: "
 _GATEWAY_RETRY_S = 5.0
 
 
@@ -39,14 +42,16 @@ class AllocateLoop:
     def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store
         self._clock = clock
-        self._allocation = Allocation(store.view())
-        self._gateways = GatewayAllocator(store.view(), self._allocation, clock)
+        self._allocation = Allocation()
+        self._gateways = GatewayAllocator(self._allocation, clock)
+        self._resync_view: View | None = None
         # These dicts serve as ordered sets of ids.
         self._pending_services: dict[str, None] = {}
         self._pending_tasks: dict[str, None] = {}
         self._pending_nodes: dict[str, None] = {}
         self._service_errors: dict[str, str] = {}
         self._node_errors: dict[str, str] = {}
+        self._should_retry = False
 
     async def run(self) -> None:
         """Allocate until cancelled."""
@@ -59,74 +64,105 @@ class AllocateLoop:
         await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
-        """Rebuild the allocation state, and enqueue the objects that may need an allocation."""
-        self._allocation = Allocation(view)
-        self._gateways = GatewayAllocator(view, self._allocation, self._clock)
-        self._enqueue_services(view)
-        self._pending_tasks = {task.id: None for task in view.tasks if _is_new(task)}
-        self._pending_nodes = {node.id: None for node in view.nodes}
-        self._service_errors = {}
-        self._node_errors = {}
+        """Have the next reconciliation, which precedes all events, rebuild the state in slices."""
+        self._resync_view = view
 
     def on_event(self, event: StoreEvent) -> None:
         """Track allocated and released resources, and enqueue objects that need an allocation."""
         is_deleted = event.action is Action.REMOVE
         match event.object:
+            case Task() as task:
+                self._on_task_event(event.old, task, is_deleted=is_deleted)
             case Service() as service:
-                self._on_service_event(service, is_deleted=is_deleted)
-            case Task() as task if is_deleted or not has_same_allocations(event.old, task):
-                self._allocation.record_task(task, is_deleted=is_deleted)
-                if not is_deleted and _is_new(task):
-                    self._pending_tasks[task.id] = None
-                elif is_deleted and self._service_errors:
-                    self._retry_failed()
+                self._on_service_event(event.old, service, is_deleted=is_deleted)
             case Network() as network:
                 self._allocation.record_network(network, is_deleted=is_deleted)
                 if network.spec.Ingress:
                     view = self._store.view()
-                    self._enqueue_services(view)
+                    self._pending_services.update((service.id, None) for service in view.services)
                     self._pending_nodes.update((node.id, None) for node in view.nodes)
+                    self._should_retry = True
             case Node() as node:
                 self._allocation.record_node(node, is_deleted=is_deleted)
                 if is_deleted:
                     self._node_errors.pop(node.id, None)
+                    self._should_retry = True
                 elif not self._allocation.is_node_allocated(node):
                     self._pending_nodes[node.id] = None
         self._gateways.on_event(event, self._store.view())
 
     async def reconcile(self) -> float:
         """Allocate for the enqueued nodes, services and tasks."""
+        if self._resync_view is not None:
+            view, self._resync_view = self._resync_view, None
+            await self._rebuild(view)
+        if self._should_retry:
+            self._retry_failed()
         if self._pending_nodes:
             nodes, self._pending_nodes = self._pending_nodes, {}
-            await self._store.batch(self._plan_node_changes(nodes))
+            await self._store.batch(await self._plan_node_changes(nodes))
         if self._pending_services:
             services, self._pending_services = self._pending_services, {}
             await self._store.batch(self._plan_service_changes(services))
-        if gateway_changes := self._gateways.allocate_pending(self._store.view()):
+        if gateway_changes := await self._gateways.allocate_pending(self._store.view()):
             await self._store.batch(gateway_changes)
         if self._pending_tasks:
             tasks, self._pending_tasks = [*self._pending_tasks], {}
             await self._store.batch(self._build_task_change(chunk) for chunk in _chunks(tasks))
         return _GATEWAY_RETRY_S if self._gateways.is_waiting else NEVER
 
-    def _enqueue_services(self, view: View) -> None:
+    async def _rebuild(self, view: View) -> None:
+        """Record all allocations, and enqueue the objects that lack one."""
+        time_slice = TimeSlice()
+        allocation = self._allocation = Allocation()
+        self._service_errors, self._node_errors = {}, {}
+        for network in view.networks:
+            allocation.record_network(network)
+            await time_slice.yield_if_over()
         for service in view.services:
-            if not service.is_removed and not self._allocation.is_service_allocated(service):
+            allocation.record_service(service)
+            if not allocation.is_service_allocated(service):
                 self._pending_services[service.id] = None
+            await time_slice.yield_if_over()
+        for node in view.nodes:
+            allocation.record_node(node)
+            if not allocation.is_node_allocated(node):
+                self._pending_nodes[node.id] = None
+            await time_slice.yield_if_over()
+        for task in view.tasks.scan():
+            if task.networks:
+                allocation.record_task(task)
+            if _is_new(task):
+                self._pending_tasks[task.id] = None
+            await time_slice.yield_if_over()
+        self._gateways = GatewayAllocator(allocation, self._clock)
+        self._gateways.resync(view)
 
-    def _on_service_event(self, service: Service, *, is_deleted: bool) -> None:
+    def _on_task_event(self, old: Task | None, task: Task, *, is_deleted: bool) -> None:
+        if is_deleted or (task.networks and not has_same_allocations(old, task)):
+            self._allocation.record_task(task, is_deleted=is_deleted)
+            self._should_retry |= is_deleted or not holds_addresses(task)
+        if not is_deleted and _is_new(task):
+            self._pending_tasks[task.id] = None
+
+    def _on_service_event(self, old: Service | None, service: Service, *, is_deleted: bool) -> None:
         self._allocation.record_service(service, is_deleted=is_deleted)
         if is_deleted or service.is_removed:
             self._service_errors.pop(service.id, None)
-            self._retry_failed()
+            self._should_retry = True
         elif not self._allocation.is_service_allocated(service):
             self._pending_services[service.id] = None
-        else:
+        elif (
             self._service_errors.pop(service.id, None)
+            or old is None
+            or not self._allocation.is_service_allocated(old)
+        ):
             self._enqueue_tasks(service.id)
 
     def _retry_failed(self) -> None:
         """Retry failed allocations after resources were released."""
+        self._should_retry = False
+        self._pending_nodes.update(dict.fromkeys(self._node_errors))
         self._pending_services.update(dict.fromkeys(self._service_errors))
         for service_id in self._service_errors:
             self._enqueue_tasks(service_id)
@@ -162,18 +198,25 @@ class AllocateLoop:
             log.warning("service.not_allocated", service_id=service_id, reason=error.message)
         self._service_errors[service_id] = error.message
 
-    def _plan_node_changes(self, ids: Iterable[str]) -> Iterator[Callable[[Transaction], None]]:
-        view = self._store.view()
-        for node_id in ids:
-            node = view.nodes.get(node_id)
-            if node is None or self._allocation.is_node_allocated(node):
+    async def _plan_node_changes(self, ids: Iterable[str]) -> list[Callable[[Transaction], None]]:
+        """Return the changes that store each node's addresses, or the reason why it has none."""
+        view, time_slice = self._store.view(), TimeSlice()
+        changes = []
+        for node in filter(None, map(view.nodes.get, ids)):
+            await time_slice.yield_if_over()
+            if self._allocation.is_node_allocated(node):
+                self._node_errors.pop(node.id, None)
                 continue
             try:
-                yield _build_node_change(node_id, self._allocation.plan_node(node))
+                changes.append(_build_node_change(node.id, self._allocation.plan_node(node)))
             except SkepError as error:
-                if self._node_errors.get(node_id) != error.message:
-                    log.warning("node.not_allocated", node_id=node_id, reason=error.message)
-                self._node_errors[node_id] = error.message
+                if self._node_errors.get(node.id) != error.message:
+                    log.warning("node.not_allocated", node_id=node.id, reason=error.message)
+                self._node_errors[node.id] = error.message
+                changes.append(_build_node_change(node.id, [], _NO_MESH_PREFIX + error.message))
+            else:
+                self._node_errors.pop(node.id, None)
+        return changes
 
     def _build_task_change(self, ids: list[str]) -> Callable[[Transaction], None]:
         def change(tx: Transaction) -> None:
@@ -230,11 +273,18 @@ def _build_service_change(
     return change
 
 
-def _build_node_change(node_id: str, networks: list[TaskNetwork]) -> Callable[[Transaction], None]:
+def _build_node_change(
+    node_id: str, networks: list[TaskNetwork], message: str = ""
+) -> Callable[[Transaction], None]:
     def change(tx: Transaction) -> None:
         node = tx.nodes.get(node_id)
-        if node is not None and node.networks != networks:
-            tx.nodes.update(replace(node, networks=networks))
+        if node is None:
+            return
+        # The message of a node that is not ready says why, and takes precedence.
+        is_ready = node.status.State == NodeState.READY
+        status = replace(node.status, Message=message) if is_ready else node.status
+        if (node.networks, node.status) != (networks, status):
+            tx.nodes.update(replace(node, networks=networks, status=status))
 
     return change
 

@@ -9,8 +9,10 @@ import asyncio
 import errno
 import os
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from ipaddress import ip_address, ip_interface
+from itertools import product
 from pathlib import Path
 from typing import TypeVar
 
@@ -18,7 +20,7 @@ from engine.adapters.network import namespaces, netlink, netlink_overlay
 from engine.adapters.network.host_links import delete_link, require_link_kind, translate_errors
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
-from engine.adapters.network.sysctl import write_sysctl
+from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.link_names import OVERLAY_BRIDGE, mac_from_bytes
 from engine.core.overlay.overlay import (
@@ -37,6 +39,9 @@ _MAX_THREADS = 4
 _BATCH_SIZE = 128
 _ADDR_GEN_MODE_NONE = "1"
 _BRIDGE_NETFILTER_HOOKS = "iptables", "ip6tables", "arptables"
+# All namespaces share the kernel's neighbour tables, which by default hold 1,024 learned entries.
+# A node learns one for each node and task that it talks to. Higher limits reserve no memory.
+_NEIGHBOUR_LIMITS = {"gc_thresh2": 49152, "gc_thresh3": 65536}
 
 
 class KernelOverlayNamespaces:
@@ -95,6 +100,7 @@ class KernelOverlayNamespaces:
     def _open(self, spec: OverlayNamespaceSpec) -> None:
         path = self._directory / spec.key
         is_new = not is_pinned(path)
+        _raise_neighbour_limits()
         try:
             with translate_errors(f"create the namespace of the overlay network {spec.key}"):
                 spec = replace(spec, local=self._choose_source_address(spec.local))
@@ -213,6 +219,15 @@ class KernelOverlayNamespaces:
                 finally:
                     connection.close()
             unpin_namespace(path)
+
+
+def _raise_neighbour_limits() -> None:
+    """Raise the limits where that is possible: a daemon in a container cannot."""
+    for family, (limit, minimum) in product(("ipv4", "ipv6"), _NEIGHBOUR_LIMITS.items()):
+        name = f"net/{family}/neigh/default/{limit}"
+        with suppress(OSError):
+            if int(read_sysctl(name) or minimum) < minimum:
+                write_sysctl(name, str(minimum))
 
 
 def _delete_tunnel(path: Path, vni: int, port: int) -> None:

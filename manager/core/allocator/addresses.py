@@ -7,7 +7,8 @@ its neighbor and forwarding tables.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface, ip_network
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+from itertools import chain
 
 from api.addresses import AddressTaken
 from api.cluster_errors import FailedPrecondition
@@ -21,8 +22,11 @@ Attachments = Mapping[str, Sequence[str]]
 class AddressesExhausted(FailedPrecondition):
     """Every address of a network is in use."""
 
-    def __init__(self, network: str, version: int) -> None:
-        super().__init__(f"no available IPv{version} addresses on the network {network}")
+    def __init__(self, network: Network, version: int) -> None:
+        super().__init__(
+            f"no available IPv{version} addresses on the network {network.spec.Name}: "
+            + describe_remedy(network)
+        )
 
 
 class NetworkGone(FailedPrecondition):
@@ -32,23 +36,31 @@ class NetworkGone(FailedPrecondition):
         super().__init__(f"network {network_id} not found")
 
 
+def describe_remedy(network: Network) -> str:
+    """Return how to get more addresses on a network."""
+    if network.spec.Ingress:
+        return 'create it again without --subnet ("Room in the ingress network" in docs/scale.md)'
+    return "move services to a network with a larger --subnet"
+
+
+def list_ipv4_capacities(network: Network) -> list[int]:
+    """Return the number of allocatable addresses in each IPv4 subnet of a network."""
+    return [pool.capacity for pool in _build_pools(network) if pool.network.version == 4]
+
+
 class AddressAllocator:
     """Allocates the addresses of all networks to owners: tasks, services and nodes."""
 
     def __init__(self, networks: Iterable[Network] = ()) -> None:
-        # Maps each network id to the network's name and its address pools.
-        self._networks: dict[str, tuple[str, list[_Pool]]] = {}
+        self._networks: dict[str, tuple[Network, list[_Pool]]] = {}
         self._owned: dict[str, Attachments] = {}
         for network in networks:
             self.add_network(network)
 
     def add_network(self, network: Network) -> None:
         """Register a network's address pools, unless they are registered already."""
-        if network.id in self._networks:
-            return
-        configs = network.ipam.Configs if network.ipam is not None else []
-        pools = [_Pool(config) for config in configs if config.Subnet]
-        self._networks[network.id] = network.spec.Name, pools
+        if network.id not in self._networks:
+            self._networks[network.id] = network, _build_pools(network)
 
     def remove_network(self, network_id: str) -> None:
         """Stop allocating addresses of a network."""
@@ -66,12 +78,12 @@ class AddressAllocator:
             return list(attachments[network_id])
         if network_id not in self._networks:
             raise NetworkGone(network_id)
-        name, pools = self._networks[network_id]
+        network, pools = self._networks[network_id]
         requested_by_version = {address.version: address for address in map(ip_address, requested)}
         addresses = [
             _allocate_requested(pools, requested_by_version[version])
             if version in requested_by_version
-            else _allocate_next(name, pools, version)
+            else _allocate_next(network, pools, version)
             for version in _ip_versions(pools)
         ]
         self.reserve(owner, {**attachments, network_id: addresses})
@@ -80,27 +92,25 @@ class AddressAllocator:
     def reserve(self, owner: str, attachments: Attachments) -> None:
         """Record the current addresses of an owner, and release its other addresses."""
         previous = self._owned.pop(owner, {})
-        if not previous and not attachments:
-            return
         if attachments:
             self._owned[owner] = {key: tuple(value) for key, value in attachments.items()}
         for network_id, addresses in attachments.items():
-            for pool, number in self._find_pools(network_id, addresses):
-                pool.owners[number] = owner
+            added = set(addresses).difference(previous.get(network_id, ()))
+            for pool, number in self._find_pools(network_id, added):
+                pool.reserve(number, owner)
         for network_id, addresses in previous.items():
-            retained = set(attachments.get(network_id, ()))
-            for pool, number in self._find_pools(network_id, set(addresses) - retained):
-                if pool.owners.get(number) == owner:
-                    del pool.owners[number]
+            removed = set(addresses).difference(attachments.get(network_id, ()))
+            for pool, number in self._find_pools(network_id, removed):
+                pool.release(number, owner)
 
     def release(self, owner: str) -> None:
         """Release all addresses of an owner."""
         self.reserve(owner, {})
 
     def _find_pools(self, network_id: str, addresses: Iterable[str]) -> Iterable[tuple[_Pool, int]]:
-        _, pools = self._networks.get(network_id, ("", []))
+        _, pools = self._networks.get(network_id, (None, []))
         for address in addresses:
-            parsed = ip_interface(address).ip
+            parsed = ip_address(address.partition("/")[0])
             for pool in pools:
                 if parsed in pool.network:
                     yield pool, int(parsed)
@@ -120,29 +130,41 @@ class _Pool:
         self._last = min(last, int(ip_range.broadcast_address))
         self._next = self._first
         self._gateway = int(ip_address(config.Gateway)) if config.Gateway else -1
-        self.owners: dict[int, str] = {}
+        self._owners: dict[int, str] = {}
+        self.capacity = self._last - self._first + 1 - (self._first <= self._gateway <= self._last)
+        self._free_count = self.capacity
 
     def is_free(self, number: int) -> bool:
         """Return whether an address is unallocated, even if it is outside `--ip-range`."""
-        return number not in self.owners and number != self._gateway
+        return number not in self._owners and number != self._gateway
+
+    def reserve(self, number: int, owner: str) -> None:
+        """Record the owner of an address."""
+        self._free_count -= self._is_allocatable(number)
+        self._owners[number] = owner
+
+    def release(self, number: int, owner: str) -> None:
+        """Release an address, unless it has another owner by now."""
+        if self._owners.get(number) == owner:
+            del self._owners[number]
+            self._free_count += self._is_allocatable(number)
 
     def allocate(self) -> str | None:
-        """Allocate the next free address, in CIDR form; None if there is none."""
-        span = self._last - self._first + 1
-        if len(self.owners) >= span:
+        """Return the next free address, in CIDR form; None if there is none."""
+        if self._free_count <= 0:
             return None
-        number = self._next
-        # At most the allocated addresses and the gateway are skipped before a free address.
-        for _ in range(min(span, len(self.owners) + 2)):
-            if number > self._last:
-                number = self._first
-            if number not in self.owners and number != self._gateway:
-                self._next = number + 1
-                first = int(self.network.network_address)
-                address = self.network.network_address + (number - first)
-                return f"{address}/{self.network.prefixlen}"
-            number += 1
-        return None
+        numbers = chain(range(self._next, self._last + 1), range(self._first, self._next))
+        number = next(filter(self.is_free, numbers))
+        self._next = number + 1
+        return f"{type(self.network.network_address)(number)}/{self.network.prefixlen}"
+
+    def _is_allocatable(self, number: int) -> bool:
+        return self._first <= number <= self._last and self.is_free(number)
+
+
+def _build_pools(network: Network) -> list[_Pool]:
+    configs = network.ipam.Configs if network.ipam is not None else []
+    return [_Pool(config) for config in configs if config.Subnet]
 
 
 def _allocate_requested(pools: Iterable[_Pool], address: IPv4Address | IPv6Address) -> str:
@@ -157,9 +179,9 @@ def _ip_versions(pools: Iterable[_Pool]) -> list[int]:
     return sorted({pool.network.version for pool in pools})
 
 
-def _allocate_next(network_name: str, pools: Iterable[_Pool], version: int) -> str:
+def _allocate_next(network: Network, pools: Iterable[_Pool], version: int) -> str:
     for pool in pools:
         address = pool.allocate() if pool.network.version == version else None
         if address is not None:
             return address
-    raise AddressesExhausted(network_name, version)
+    raise AddressesExhausted(network, version)

@@ -30,18 +30,19 @@ from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
-from manager.core.store.query import View
+
+
+def holds_addresses(task: Task) -> bool:
+    """Return whether a task has not ended, or is orphaned, so that it may still be running."""
+    return not TaskState.RUNNING < task.status.State < TaskState.ORPHANED
 
 
 def has_same_allocations(old: Task | None, task: Task) -> bool:
     """Return whether a changed task still has the same allocations."""
-    if old is None or old.networks is not task.networks:
-        return False
-    running_rank = TaskState.RUNNING.rank
     return (
-        old.status.State.rank <= running_rank
-        and task.status.State.rank <= running_rank
-        and task.status.State is not TaskState.NEW
+        old is not None
+        and old.networks == task.networks
+        and holds_addresses(old) is holds_addresses(task)
     )
 
 
@@ -53,21 +54,12 @@ class IngressMissing(FailedPrecondition):
 
 
 class Allocation:
-    """The allocations in a view of the store; the `record_*` methods apply later changes."""
+    """The allocated ports and addresses. Record each network before the objects on it."""
 
-    def __init__(self, view: View) -> None:
-        services = [service for service in view.services if not service.is_removed]
-        self.ports = PortAllocator(services)
-        self.addresses = AddressAllocator(view.networks)
+    def __init__(self) -> None:
+        self.ports = PortAllocator()
+        self.addresses = AddressAllocator()
         self.ingress_id = ""
-        for network in view.networks:
-            self.record_network(network)
-        for service in services:
-            self.addresses.reserve(service.id, vips_by_network(service.endpoint.VirtualIPs))
-        for task in view.tasks:
-            self.record_task(task)
-        for node in view.nodes:
-            self.record_node(node)
 
     def record_network(self, network: Network, *, is_deleted: bool = False) -> None:
         """Record a new or removed network."""
@@ -88,11 +80,8 @@ class Allocation:
             self.addresses.reserve(service.id, vips_by_network(service.endpoint.VirtualIPs))
 
     def record_task(self, task: Task, *, is_deleted: bool = False) -> None:
-        """Record a task's addresses; an ended task releases them.
-
-        An orphaned task keeps its addresses: it may still be running.
-        """
-        if is_deleted or TaskState.RUNNING < task.status.State < TaskState.ORPHANED:
+        """Record a task's addresses; an ended task releases them."""
+        if is_deleted or not holds_addresses(task):
             self.addresses.release(task.id)
         elif task.networks:
             attachments = {

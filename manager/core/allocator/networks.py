@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from ipaddress import ip_network
 
 from msgspec.structs import replace
 
-from api.addresses import find_free_subnet, first_address, get_ip_version, overlaps
+from api.addresses import PoolsExhausted, find_free_subnet, first_address, get_ip_version, overlaps
 from api.cluster_errors import FailedPrecondition
 from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from api.types.objects import Driver
@@ -26,6 +27,11 @@ DEFAULT_VXLAN_PORT = 4789
 PORT_OPTION = "skep.overlay.port"
 """The driver option that carries a non-default VXLAN UDP port (`--data-path-port`)."""
 INGRESS_SUBNET = "10.0.0.0/24"
+# The ingress network continues in an overflow subnet when its first subnet is full. The block is
+# reserved (RFC 1112) and not routed, so a million addresses take nothing from the address pools,
+# and hide no host from the containers.
+_OVERFLOW_POOL = "252.0.0.0/7"
+_OVERFLOW_PREFIX_LENGTH = 12
 # A unique local address (ULA) prefix, as in RFC 4193. Its global id is derived from the cluster id,
 # so that two clusters get different prefixes.
 _ULA_PREFIX_FORMAT = "fd{0}:{1}:{2}::/48"
@@ -72,7 +78,7 @@ def allocate_network(
 def record_last_allocated(cluster: Cluster, network: Network) -> Cluster:
     """Return the cluster with the network's subnets and VNIs recorded as last allocated.
 
-    Subnets and VNIs that the user specified are not recorded.
+    Subnets and VNIs that the user specified are not recorded, nor is the overflow subnet.
     """
     driver, ipam = network.spec.DriverConfiguration, network.spec.IPAMOptions
     requested_vnis = parse_vnis(driver.Options.get(VNI_OPTION, "")) if driver is not None else []
@@ -82,7 +88,7 @@ def record_last_allocated(cluster: Cluster, network: Network) -> Cluster:
     last = cluster.last_allocated
     for vni in get_vnis(network):
         last = last if vni in requested_vnis else replace(last, vni=vni)
-    for subnet in list_subnets([network]):
+    for subnet in reversed(list_subnets([network])):  # the overflow subnet is last in the list
         if subnet not in requested_subnets:
             last = replace(last, **{f"subnet{ip_network(subnet).version}": subnet})
     return replace(cluster, last_allocated=last)
@@ -149,6 +155,10 @@ def _allocate_subnets(
                 [(_derive_ula_prefix(cluster), _IPV6_PREFIX_LENGTH)], used_subnets, last_allocated
             )
         )
+    if network.spec.Ingress and 4 not in versions:
+        with suppress(PoolsExhausted):  # the user has taken the block for other networks
+            pools = [(_OVERFLOW_POOL, _OVERFLOW_PREFIX_LENGTH)]
+            configs.append(_choose_subnet(pools, [*used_subnets, *cluster.address_pools], ""))
     return configs
 
 

@@ -38,6 +38,7 @@ class PortAllocator:
 
     def __init__(self, services: Iterable[Service] = ()) -> None:
         self._owners: dict[_PortKey, str] = {}
+        self._keys_by_service: dict[str, list[_PortKey]] = {}
         self._next = DYNAMIC_PORT_START
         for service in services:
             self.reserve(service, service.endpoint)
@@ -52,12 +53,13 @@ class PortAllocator:
         for port in (*endpoint.Ports, *health_ports(service.spec)):
             if _is_ingress(port) and port.PublishedPort:
                 self._owners[_port_key(port)] = service.id
+                self._keys_by_service.setdefault(service.id, []).append(_port_key(port))
 
     def release(self, service_id: str) -> None:
         """Release all ports of a service."""
-        keys = [key for key, owner in self._owners.items() if owner == service_id]
-        for key in keys:
-            del self._owners[key]
+        for key in self._keys_by_service.pop(service_id, ()):
+            if self._owners.get(key) == service_id:
+                del self._owners[key]
 
     def plan(
         self, service_id: str, requested: Sequence[PortConfig], current: Sequence[PortConfig]

@@ -72,27 +72,26 @@ class _RequiredNetworks(Struct, frozen=True):
 class GatewayNetworks:
     """Tracks the networks on which services need gateways, with reference counts."""
 
-    def __init__(self, view: View, ingress_id: str) -> None:
+    def __init__(self, ingress_id: str) -> None:
         self._ingress_id = ingress_id
         self._required: dict[str, _RequiredNetworks] = {}
         self._all_node_networks: Counter[str] = Counter()
         self._client_node_networks: Counter[str] = Counter()
-        for service in view.services:
-            self.record_service(view, service)
 
     def record_service(self, view: View, service: Service, *, is_deleted: bool = False) -> bool:
-        """Record a changed service; return whether its required networks have changed."""
+        """Record a changed service; return whether the networks that need gateways have changed."""
         previous = self._required.pop(service.id, _RequiredNetworks())
         current = _RequiredNetworks() if is_deleted else self._compute_required(view, service)
         if current != _RequiredNetworks():
             self._required[service.id] = current
         if current == previous:
             return False
+        before = set(self._all_node_networks), set(self._client_node_networks)
         self._all_node_networks.update(current.all_nodes)
         self._all_node_networks -= Counter(previous.all_nodes)
         self._client_node_networks.update(current.client_nodes)
         self._client_node_networks -= Counter(previous.client_nodes)
-        return True
+        return before != (set(self._all_node_networks), set(self._client_node_networks))
 
     def service_networks(self, service_id: str) -> frozenset[str]:
         """Return the networks on which a service needs gateways."""

@@ -27,6 +27,7 @@ from manager.overview.core.cluster import (
 )
 from manager.overview.core.deploys import check_stacks, check_update
 from manager.overview.core.finding import FindingSubject
+from manager.overview.core.networks import check_addresses
 from manager.overview.core.tasks import check_credentials, check_tasks
 from manager.secrets.expiry.core.findings import check_expiries
 from manager.secrets.generate.core.findings import check_renewals
@@ -36,7 +37,7 @@ from manager.trust.core.findings import check_trust
 MAX_FINDINGS: Final = 100
 """The limit of each list: the problems, and the changes."""
 _LEVELS: Final = tuple(Level)
-_KINDS: Final = ("cluster", "node", "stack", "service", "secret", "config", "gateway")
+_KINDS: Final = ("cluster", "node", "network", "stack", "service", "secret", "config", "gateway")
 
 
 class Observations(Struct, frozen=True, kw_only=True):
@@ -82,6 +83,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
 
         yield from violations.check_scopes(view, policy)
     yield from check_nodes(view)
+    yield from check_addresses(view)
     yield from check_stacks(view, now_ns)
     yield from check_trust(view, observed.registry_mirrors, now_ns)
     for service in view.services.scan():

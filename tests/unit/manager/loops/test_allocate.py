@@ -21,10 +21,14 @@ from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.networks.remove import remove_network
 from manager.cluster.services.remove import remove_service
 from manager.core.objects.network import Network
+from manager.core.objects.node import Node
+from manager.overview.core.networks import check_addresses
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.fakes.small_cluster import worker_node
 from tests.unit.manager.core.orchestrator.world import replicas, spec
 
 ROUNDS = 20
+PUBLISHED = EndpointSpec(Ports=[PortConfig(Protocol="tcp", TargetPort=80)])
 
 
 @asynccontextmanager
@@ -97,3 +101,51 @@ async def test_all_addresses_are_available_after_churn() -> None:
         vips = cluster.service(service_id).endpoint.VirtualIPs
         addresses += [vip.Addr for vip in vips if vip.NetworkID == network_id]
         assert {f"10.9.0.{number}/29" for number in range(2, 7)} == set(addresses)
+
+
+async def test_nodes_and_tasks_continue_in_the_overflow_subnet() -> None:
+    async with service_cluster() as cluster:
+        (stored,) = cluster.store.view().clusters
+        small_pool = replace(stored, address_pools=["10.9.0.0/29"], subnet_size=29)
+        await cluster.store.update(lambda tx: tx.clusters.update(small_pool))
+        await cluster.store.update(lambda tx: add_network(tx, new_ingress_network()))
+        service_id = await cluster.create(replace(spec(replicas(4)), EndpointSpec=PUBLISHED))
+        await cluster.settle(lambda: len(cluster.running(service_id)) == 4)
+
+        addresses = sorted(task.networks[0].addresses[0] for task in cluster.running(service_id))
+        assert addresses == ["10.9.0.6/29", "252.0.0.2/12", "252.0.0.3/12", "252.0.0.4/12"]
+        assert [*check_addresses(cluster.store.view())] == []
+
+
+async def test_full_ingress_network_is_reported_until_an_address_is_released() -> None:
+    async with service_cluster() as cluster:
+        ingress = new_ingress_network()
+        subnet = IPAMOptions(Configs=[ClusterIPAMConfig(Subnet="10.9.0.0/29")])
+        ingress = replace(ingress, spec=replace(ingress.spec, IPAMOptions=subnet))
+        await cluster.store.update(lambda tx: add_network(tx, ingress))
+
+        def list_reasons() -> list[str]:
+            return [finding.Reason for finding in check_addresses(cluster.store.view())]
+
+        def get_node() -> Node:
+            return cluster.store.view().nodes.require("w3")
+
+        service_id = await cluster.create(replace(spec(replicas(0)), EndpointSpec=PUBLISHED))
+        await cluster.settle(lambda: list_reasons() == ["network-nearly-full"])
+        await cluster.change(service_id, replace(spec(replicas(2)), EndpointSpec=PUBLISHED))
+        await cluster.settle(lambda: any(task.status.Err for task in cluster.tasks(service_id)))
+        await cluster.store.update(lambda tx: tx.nodes.create(worker_node(3)))
+        await cluster.settle(lambda: bool(get_node().status.Message))
+
+        error = "no available IPv4 addresses on the network ingress: create it again"
+        assert list_reasons() == ["network-full"]
+        assert error in get_node().status.Message
+        assert sorted(error in task.status.Err for task in cluster.tasks(service_id)) == [
+            False,
+            True,
+        ]
+
+        await remove_and_wait(cluster, service_id)
+
+        await cluster.settle(lambda: bool(get_node().networks))
+        assert get_node().status.Message == ""

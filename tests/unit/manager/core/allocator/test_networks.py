@@ -40,8 +40,8 @@ def test_subnets_and_vxlan_ids_are_allocated_in_sequence() -> None:
         )
 
     ipv4 = [subnet for subnet in list_subnets(networks) if "." in subnet]
-    assert ipv4 == ["10.0.0.0/24", "10.0.1.0/24", "10.0.2.0/24"]
-    assert [get_vnis(network) for network in networks] == [[4097, 4098], [4099], [4100]]
+    assert ipv4 == ["10.0.0.0/24", "252.0.0.0/12", "10.0.1.0/24", "10.0.2.0/24"]
+    assert [get_vnis(network) for network in networks] == [[4097, 4098, 4099], [4100], [4101]]
     assert networks[1].ipam is not None
     assert networks[1].ipam.Configs[0].Gateway == "10.0.1.1"
 
@@ -68,9 +68,29 @@ def test_ingress_network_is_always_dual_stack() -> None:
         network = allocate_network(new_network("ingress", *subnets, Ingress=True), [], CLUSTER)
 
         allocated = list_subnets([network])
-        assert [4, 6] == sorted(ip_network(subnet).version for subnet in allocated)
+        assert {ip_network(subnet).version for subnet in allocated} == {4, 6}
         assert set(subnets) <= set(allocated)
         assert network.spec.IPv6Enabled
+
+
+@pytest.mark.parametrize(
+    ("pool", "size", "requested", "expected"),
+    [
+        ("192.168.9.0/26", 28, [], ["192.168.9.0/28", "252.0.0.0/12"]),
+        ("252.0.0.0/11", 24, [], ["252.0.0.0/24", "252.32.0.0/12"]),
+        ("240.0.0.0/4", 24, [], ["240.0.0.0/24"]),
+        ("10.0.0.0/8", 24, ["10.9.0.0/24"], ["10.9.0.0/24"]),
+    ],
+)
+def test_ingress_network_overflows_outside_the_pools_unless_its_subnet_is_given(
+    pool: str, size: int, requested: list[str], expected: list[str]
+) -> None:
+    cluster = replace(CLUSTER, address_pools=[pool], subnet_size=size)
+
+    network = allocate_network(new_network("ingress", *requested, Ingress=True), [], cluster)
+
+    assert [subnet for subnet in list_subnets([network]) if "." in subnet] == expected
+    assert record_last_allocated(cluster, network).last_allocated.subnet4 in ("", expected[0])
 
 
 def test_each_family_gets_a_subnet_and_each_subnet_a_vxlan_id() -> None:
