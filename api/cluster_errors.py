@@ -34,6 +34,7 @@ class FailedPrecondition(SkepError):
 
     def __init__(self, text: str) -> None:
         super().__init__(rpc_text("FailedPrecondition", text))
+        self.reason = text
 
 
 class Unimplemented(Unsupported):

@@ -11,6 +11,7 @@ from api.errors import SkepError
 from api.types.cluster_networks import Endpoint
 from api.types.nodes import NodeState
 from api.types.tasks import TaskState
+from manager.core.allocator.addresses import AddressesExhausted
 from manager.core.allocator.allocation import Allocation, has_same_allocations, holds_addresses
 from manager.core.allocator.tasks import allocate_task, needs_addresses
 from manager.core.objects.network import Network
@@ -209,11 +210,11 @@ class AllocateLoop:
                 continue
             try:
                 changes.append(_build_node_change(node.id, self._allocation.plan_node(node)))
-            except SkepError as error:
+            except AddressesExhausted as error:
                 if self._node_errors.get(node.id) != error.message:
                     log.warning("node.not_allocated", node_id=node.id, reason=error.message)
                 self._node_errors[node.id] = error.message
-                changes.append(_build_node_change(node.id, [], _NO_MESH_PREFIX + error.message))
+                changes.append(_build_node_change(node.id, [], _NO_MESH_PREFIX + error.reason))
             else:
                 self._node_errors.pop(node.id, None)
         return changes
