@@ -7,6 +7,7 @@ before the store is filled.
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import os
 import random
@@ -14,9 +15,10 @@ import string
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack
-from itertools import pairwise
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from itertools import cycle, pairwise
 from typing import Any
 
 import msgspec
@@ -56,7 +58,7 @@ SERVICE_BODY = """{"Name": "web", "Labels": {"com.example.tier": "front"}, "Task
 "vip", "Ports": [{"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080}]}}""" % ("0" * 64)
 
 _random = random.Random(7)
-_ID_CHARACTERS = string.digits + string.ascii_lowercase
+_ID_CHARACTERS = ((string.digits + string.ascii_lowercase) * 8).encode()[:256]
 _spec_decoder = msgspec.json.Decoder(ServiceSpec)
 
 
@@ -103,7 +105,7 @@ class Cluster:
 
 
 def _new_id() -> str:
-    return "".join(_random.choices(_ID_CHARACTERS, k=25))
+    return _random.randbytes(25).translate(_ID_CHARACTERS).decode()
 
 
 def _service(number: int) -> Service:
@@ -181,6 +183,75 @@ async def measure_memory(kind: str) -> None:
         await cluster.fill(services=1_000, tasks=OBJECTS - 5_000, nodes=2_000, files=2_000)
     print(resident_mb() - before)
     cluster.stop()
+
+
+async def measure_tasks(report: Report, count: int) -> None:
+    """Measure a task's life up to RUNNING on the leader, on a follower, and in snapshots."""
+    cluster = Cluster()
+    cluster.log.keep = True
+    await cluster.fill(services=count // 1_000, tasks=0, nodes=count // 100, files=0)
+    start_s = time.process_time()
+    await _run_tasks(cluster.store, count)
+    leader_s = time.process_time() - start_s
+    report.add("a task on the leader", leader_s / count * 1e6, "CPU µs", 60, least=False)
+    cluster.stop()
+
+    follower = ReplicatedStore(time.time_ns)
+    with tuned_gc(lambda: follower.change_count), _measure_cost(report, "on a follower", count, 40):
+        for index, data in cluster.log.entries:
+            follower.apply(index, data)
+
+    start_s = time.process_time()
+    chunks = list(follower.snapshot())
+    encode_s = time.process_time() - start_s
+    report.add("a task into a snapshot", encode_s / count * 1e6, "CPU µs", 15, least=False)
+    restored = ReplicatedStore(time.time_ns)
+    with _measure_cost(report, "from a snapshot", count, 25):
+        restored.load(chunks)(cluster.log.index)
+
+
+@contextmanager
+def _measure_cost(report: Report, place: str, count: int, target_us: float) -> Iterator[None]:
+    """Report the CPU time and the memory that the block takes for each of `count` tasks."""
+    before_mb, start_s = resident_mb(), time.process_time()
+    yield
+    cpu_us = (time.process_time() - start_s) / count * 1e6
+    report.add(f"a task {place}", cpu_us, "CPU µs", target_us, least=False)
+    report.add("its memory", (resident_mb() - before_mb) / count * 1e6, "bytes", 1_500, least=False)
+
+
+async def _run_tasks(store: ReplicatedStore, count: int) -> None:
+    """Create, assign and start tasks, a service at a time, in changes of a hundred tasks."""
+    node_ids = cycle([node.id for node in store.view().nodes])
+    services = list(store.view().services)
+
+    def create(tx: Transaction, task: Task) -> None:
+        tx.tasks.create(task)
+
+    def assign(tx: Transaction, task: Task) -> None:
+        status = TaskStatus(Timestamp=to_api_time(tx.now_ns), State=TaskState.ASSIGNED)
+        tx.tasks.update(replace(tx.tasks.require(task.id), node_id=next(node_ids), status=status))
+
+    def start(tx: Transaction, task: Task) -> None:
+        status = TaskStatus(
+            Timestamp=to_api_time(tx.now_ns - task.slot),
+            State=TaskState.RUNNING,
+            Message="started",
+            ContainerStatus=ContainerStatus(ContainerID=task.id.ljust(64), PID=1_000 + task.slot),
+        )
+        tx.tasks.update(replace(tx.tasks.require(task.id), status=status, running_ns=tx.now_ns))
+
+    def run_step(step: Any, tasks: Sequence[Task], tx: Transaction) -> None:
+        for task in tasks:
+            step(tx, task)
+
+    for service in services:
+        first = _task(service, 1)
+        slots = range(1, count // len(services) + 1)
+        tasks = [replace(first, id=_new_id(), slot=slot) for slot in slots]
+        chunks = [tasks[offset : offset + 100] for offset in range(0, len(tasks), 100)]
+        for step in (create, assign, start):
+            await store.batch(partial(run_step, step, chunk) for chunk in chunks)
 
 
 async def measure_speed(report: Report) -> None:
@@ -266,12 +337,18 @@ async def _longest_stall_s(work: Any) -> float:
 
 def main() -> int:
     """Run everything; 1 when a target is missed."""
-    if len(sys.argv) > 1:
-        asyncio.run(measure_memory(sys.argv[1]))
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--tasks", type=int, help="measure only the cost of this many tasks")
+    parser.add_argument("--memory", help=argparse.SUPPRESS)
+    options, report = parser.parse_args(), Report()
+    if options.memory:
+        asyncio.run(measure_memory(options.memory))
         return 0
-    report = Report()
+    asyncio.run(measure_tasks(report, max(options.tasks or OBJECTS, 1_000)))
+    if options.tasks:
+        return int(report.missed > 0)
     for kind, target in (("mixed", 300), ("services", 300)):
-        command = [sys.executable, "-m", "bench.store", kind]
+        command = [sys.executable, "-m", "bench.store", "--memory", kind]
         growth_mb = float(
             subprocess.run(command, check=True, capture_output=True, text=True).stdout
         )
