@@ -17,6 +17,22 @@ class Meta(Struct, frozen=True, gc=False):
     updated_ns: int = 0
 
 
+class MetaCache(dict[int, Meta]):
+    """The metadata for one command's writes, by the time of creation.
+
+    Objects that were created together and change together share one `Meta`, to save memory.
+    """
+
+    def __init__(self, version_index: int, updated_ns: int) -> None:
+        self._version_index = version_index
+        self._updated_ns = updated_ns
+
+    def __missing__(self, created_ns: int) -> Meta:
+        """Create and keep the metadata."""
+        meta = self[created_ns] = Meta(self._version_index, created_ns, self._updated_ns)
+        return meta
+
+
 _EMPTY_META = Meta()
 
 

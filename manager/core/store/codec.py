@@ -3,16 +3,17 @@
 An update stores the changed fields, and a create the fields that differ from their defaults. A new
 task status therefore costs one field, not a whole task. Fields that have equal values in many
 objects (`Table.shared`) are deduplicated, both in a command and in memory. All other fields (`own`)
-are encoded inline. For those in `Table.repeated`, a reader reuses the previous object's value if
-the encoding is the same.
+are encoded inline. Tasks are written in runs with many equal values, so the writer and the reader
+each remember the last value of every field, and reuse its encoding or its object.
 """
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from functools import cache
 from sys import intern
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import msgspec
 from msgspec import Raw, structs
@@ -26,40 +27,51 @@ MAX_CACHED_VALUES: Final = 4096
 """The size of a reader's cache of shared values. Beyond it, equal values may be duplicated."""
 
 _FIELD_OVERHEAD_BYTES: Final = 8
+_SHARED_FIELD_BYTES: Final = 24
+_BASE_FIELD_COUNT: Final = len(structs.fields(StoredObject))
 _ENCODER: Final = Encoder()
+
+
+class EncodedObject(Protocol):
+    """The encoded fields of an object, in a command or a snapshot."""
+
+    @property
+    def id(self) -> str:
+        """The object's id."""
+        ...
+
+    @property
+    def own(self) -> Mapping[str, Raw]:
+        """The inline fields."""
+        ...
+
+    @property
+    def shared_positions(self) -> Mapping[str, int]:
+        """The other fields, as indexes into the shared values."""
+        ...
 
 
 class FieldCodec:
     """The codec of one kind of object.
 
-    Fields are keyed by their stored names, which `msgspec.field(name=...)` can override.
+    Fields are keyed by their stored names, which `msgspec.field(name=...)` can override. `diff`
+    takes an old and a new object, and returns the fields that differ; `blank` has the defaults.
     """
 
-    __slots__ = ("_attributes", "_blank", "_decoders", "_interners", "table")
+    __slots__ = ("_decoders", "_interners", "attributes", "blank", "diff", "table")
 
     def __init__(self, table: Table[Any]) -> None:
         self.table = table
-        self._blank = table.type(id="")
-        fields = [f for f in structs.fields(table.type) if f.encode_name in table.fields]
+        self.blank = table.type(id="")
+        fields = structs.fields(table.type)[_BASE_FIELD_COUNT:]
         types = {f.encode_name: f.type for f in fields}
-        self._attributes = {f.encode_name: f.name for f in fields if f.name != f.encode_name}
+        self.attributes = {f.encode_name: f.name for f in fields}
+        self.diff = _compile_diff(self.attributes)
         self._decoders: Mapping[str, Decoder[Any]] = {n: Decoder(t) for n, t in types.items()}
         string_interners = {name: intern for name, field_type in types.items() if field_type is str}
         self._interners: Mapping[str, Callable[[Any], Any]] = {
             **string_interners,
             **table.interners,
-        }
-
-    def changes(self, old: StoredObject | None, new: StoredObject) -> dict[str, Any]:
-        """Return the fields that differ from `old`, or from a blank object if `old` is None."""
-        base = self._blank if old is None else old
-        values = self.table.values
-        return {
-            name: after
-            for name, before, after in zip(
-                self.table.fields, values(base), values(new), strict=False
-            )
-            if before is not after and before != after
         }
 
     def decode(self, name: str, raw: Raw | bytes) -> Any:
@@ -74,34 +86,36 @@ class FieldCodec:
         interner = self._interners.get(name)
         return value if interner is None else interner(value)
 
-    def build(
-        self, old: StoredObject | None, object_id: str, meta: Meta, values: Mapping[str, Any]
-    ) -> Any:
-        """Return a copy of `old`, or of a blank object, with these field values."""
-        if not self._attributes.keys().isdisjoint(values):
-            values = {self._attributes.get(name, name): value for name, value in values.items()}
-        if old is not None:
-            return structs.replace(old, meta=meta, **values)
-        return structs.replace(self._blank, id=object_id, meta=meta, **values)
+
+def _compile_diff(attributes: Mapping[str, str]) -> Callable[[Any, Any], dict[str, Any]]:
+    """Return a function of two objects that returns the second one's differing fields.
+
+    The function is generated, as those of dataclasses are: a loop over a task's fields takes five
+    times as long, and a tenth of the leader's time in the store.
+    """
+    lines = ["def diff(old, new):", "    values = {}"]
+    for name, attribute in attributes.items():
+        before, after = f"old.{attribute}", f"new.{attribute}"
+        lines.append(f"    if {before} is not {after} and {before} != {after}:")
+        lines.append(f"        values[{name!r}] = {after}")
+    namespace: dict[str, Callable[[Any, Any], dict[str, Any]]] = {}
+    exec("\n".join([*lines, "    return values"]), namespace)  # noqa: S102 - only our field names
+    return namespace["diff"]
 
 
-CODECS: Final[Mapping[str, FieldCodec]] = {
-    kind: FieldCodec(table) for kind, table in TABLES.items()
-}
-
-
+@cache
 def get_codec(kind: str) -> FieldCodec:
     """Return the codec of a kind. Errors: UnreadableState if the kind is unknown."""
-    codec = CODECS.get(kind)
-    if codec is None:
+    if kind not in TABLES:
         raise UnreadableState(f"unknown kind of objects {kind!r}")
-    return codec
+    return FieldCodec(TABLES[kind])
 
 
 class FieldWriter:
     """Encodes fields, and collects shared values.
 
-    `shared` has each shared value once; objects refer to it by position.
+    `shared` has each shared value once; objects refer to it by position. `size_bytes` is an upper
+    bound for all that was written, including names and headers.
     """
 
     def __init__(self) -> None:
@@ -109,25 +123,29 @@ class FieldWriter:
         self.size_bytes = 0
         self._positions: dict[bytes, int] = {}
         self._by_identity: dict[int, tuple[Any, int]] = {}
+        self._last: dict[str, tuple[Any, Raw, int]] = {}
 
     def write(
         self, table: Table[T], values: Mapping[str, Any]
-    ) -> tuple[dict[str, Raw], dict[str, int], int]:
-        """Return the encoded own fields, the positions of the shared fields, and a size bound.
-
-        The size is an upper bound for the own fields, including names and headers.
-        """
+    ) -> tuple[dict[str, Raw], dict[str, int]]:
+        """Return the encoded own fields, and the positions of the shared fields."""
         own: dict[str, Raw] = {}
         positions: dict[str, int] = {}
         size_bytes = 0
         for name, value in values.items():
             if name in table.shared:
                 positions[name] = self._add_shared_value(value)
-            else:
+                size_bytes += _SHARED_FIELD_BYTES
+                continue
+            last = self._last.get(name)
+            if last is None or last[0] is not value:
                 data = _ENCODER.encode(value)
-                own[name] = Raw(data)
-                size_bytes += len(name) + len(data) + _FIELD_OVERHEAD_BYTES
-        return own, positions, size_bytes
+                field_bytes = len(name) + len(data) + _FIELD_OVERHEAD_BYTES
+                last = self._last[name] = value, Raw(data), field_bytes
+            own[name] = last[1]
+            size_bytes += last[2]
+        self.size_bytes += size_bytes
+        return own, positions
 
     def mark(self) -> tuple[int, int]:
         """Return the current position for `rollback_to`."""
@@ -157,40 +175,44 @@ class FieldWriter:
 
 
 class FieldReader:
-    """Decodes fields, and interns shared values so that equal values are one object."""
+    """Decodes objects, and interns their values so that equal values are one object."""
 
     def __init__(self) -> None:
         self._cache: OrderedDict[tuple[str, str, bytes], Any] = OrderedDict()
-        self._last: dict[tuple[str, str], tuple[bytes, Any]] = {}
+        # For each kind and field: the last encoding, its value, and the name of the attribute.
+        self._last: defaultdict[FieldCodec, dict[str, tuple[Raw, Any, str]]] = defaultdict(dict)
 
     def read(
         self,
         codec: FieldCodec,
-        own: Mapping[str, Raw],
-        positions: Mapping[str, int],
+        old: StoredObject | None,
+        encoded: EncodedObject,
         shared: Sequence[Raw],
-    ) -> dict[str, Any]:
-        """Return the values by field. Errors: UnreadableState."""
-        repeated = codec.table.repeated
-        values = {
-            name: self._decode_repeated(codec, name, raw)
-            if name in repeated
-            else codec.decode(name, raw)
-            for name, raw in own.items()
-        }
-        for name, position in positions.items():
+        meta: Meta,
+    ) -> Any:
+        """Return a copy of `old`, or of a blank object, with the encoded fields.
+
+        Errors:  UnreadableState.
+        """
+        last_fields = self._last[codec]
+        values: dict[str, Any] = {"id": encoded.id} if old is None else {}
+        values["meta"] = meta
+        for name, raw in encoded.own.items():
+            last = last_fields.get(name)
+            if last is None or last[0] != raw:
+                # Without the copy, a field would keep its whole command in memory.
+                value = codec.decode(name, raw)
+                last = last_fields[name] = raw.copy(), value, codec.attributes[name]
+            values[last[2]] = last[1]
+        for name, position in encoded.shared_positions.items():
             if not 0 <= position < len(shared):
                 raise UnreadableState(f"{codec.table.kind}.{name}: no shared value {position}")
-            values[name] = self._decode_shared(codec, name, shared[position])
-        return values
-
-    def _decode_repeated(self, codec: FieldCodec, name: str, raw: Raw) -> Any:
-        """Decode a value, or reuse the previous object's value if its encoding is the same."""
-        key, data = (codec.table.kind, name), bytes(raw)
-        last = self._last.get(key)
-        if last is None or last[0] != data:
-            last = self._last[key] = data, codec.decode(name, raw)
-        return last[1]
+            raw, last = shared[position], last_fields.get(name)
+            if last is None or last[0] != raw:
+                value = self._decode_shared(codec, name, raw)
+                last = last_fields[name] = raw.copy(), value, codec.attributes[name]
+            values[last[2]] = last[1]
+        return structs.replace(codec.blank if old is None else old, **values)
 
     def _decode_shared(self, codec: FieldCodec, name: str, raw: Raw) -> Any:
         key = (codec.table.kind, name, bytes(raw))

@@ -16,7 +16,7 @@ from msgspec.msgpack import Decoder, Encoder
 
 from manager.core.objects.meta import StoredObject
 from manager.core.store.additions import compute_required_schema
-from manager.core.store.codec import CODECS, FieldWriter
+from manager.core.store.codec import FieldCodec, FieldWriter
 from manager.core.store.errors import NeedsNewerManagers, NewerSchema, UnreadableState
 from manager.core.store.migrate import SCHEMA, migrate_fields, needs_migration
 from manager.core.store.tables import Table
@@ -80,7 +80,6 @@ _ENVELOPE: Final = Decoder(Envelope)
 _BODY: Final = Decoder(_Body)
 
 _CHANGE_OVERHEAD_BYTES: Final = 64
-_SHARED_FIELD_BYTES: Final = 24
 
 
 class CommandWriter:
@@ -95,12 +94,12 @@ class CommandWriter:
         self._time_ns = time_ns
         self._writer = FieldWriter()
         self._changes: list[ObjectChange] = []
-        self._own_bytes = 0
+        self._header_bytes = 0
 
     @property
     def size_bytes(self) -> int:
         """An upper bound for the command's size."""
-        return self._own_bytes + self._writer.size_bytes + _CHANGE_OVERHEAD_BYTES
+        return self._header_bytes + self._writer.size_bytes + _CHANGE_OVERHEAD_BYTES
 
     def __len__(self) -> int:
         return len(self._changes)
@@ -112,41 +111,32 @@ class CommandWriter:
 
     def mark(self) -> tuple[int, int, tuple[int, int]]:
         """Return the current position for `rollback_to`."""
-        return len(self._changes), self._own_bytes, self._writer.mark()
+        return len(self._changes), self._header_bytes, self._writer.mark()
 
     def rollback_to(self, mark: tuple[int, int, tuple[int, int]]) -> None:
         """Drop the changes added since the mark."""
-        count, self._own_bytes, writer_mark = mark
+        count, self._header_bytes, writer_mark = mark
         del self._changes[count:]
         self._writer.rollback_to(writer_mark)
 
     def add(
-        self, table: Table[Any], old: StoredObject | None, new: StoredObject | None
+        self, codec: FieldCodec, old: StoredObject | None, new: StoredObject | None
     ) -> ObjectChange:
         """Add the change from `old` to `new`: a creation without `old`, a removal without `new`."""
-        change, size_bytes = self._encode_change(table, old, new)
-        self._changes.append(change)
-        self._own_bytes += (
-            size_bytes
-            + _SHARED_FIELD_BYTES * len(change.shared_positions)
-            + len(change.id)
-            + _CHANGE_OVERHEAD_BYTES
-        )
-        return change
-
-    def _encode_change(
-        self, table: Table[Any], old: StoredObject | None, new: StoredObject | None
-    ) -> tuple[ObjectChange, int]:
-        """Return the change and the size of its own fields."""
+        table = codec.table
         if new is None:
             assert old is not None
-            return ObjectChange(Action.REMOVE, table.kind, old.id, {}, {}), 0
-        values = CODECS[table.kind].changes(old, new)
-        if self._schema < SCHEMA and compute_required_schema(table, values) > self._schema:
-            raise NeedsNewerManagers(table.kind)
-        own, shared_positions, size_bytes = self._writer.write(table, values)
-        action = Action.CREATE if old is None else Action.UPDATE
-        return ObjectChange(action, table.kind, new.id, own, shared_positions), size_bytes
+            change = ObjectChange(Action.REMOVE, table.kind, old.id, {}, {})
+        else:
+            values = codec.diff(codec.blank if old is None else old, new)
+            if self._schema < SCHEMA and compute_required_schema(table, values) > self._schema:
+                raise NeedsNewerManagers(table.kind)
+            own, shared_positions = self._writer.write(table, values)
+            action = Action.CREATE if old is None else Action.UPDATE
+            change = ObjectChange(action, table.kind, new.id, own, shared_positions)
+        self._changes.append(change)
+        self._header_bytes += len(change.id) + _CHANGE_OVERHEAD_BYTES
+        return change
 
     def encode(self, schema: int) -> bytes:
         """Encode the command. A `schema` newer than the state's upgrades the state when applied."""

@@ -2,196 +2,123 @@
 
 Creating a draft is O(1). It reads its own writes, and `freeze` turns it into the next state. The
 original state does not change.
+
+Writes are buffered in a dictionary, and merged into the persistent maps together: when an index is
+read, and at the end. An object that an entry writes several times is thus indexed once.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections.abc import Collection, Iterable, Sequence
-from typing import Any, Generic, TypeVar, cast
+from collections.abc import Callable, Collection, Iterable, Sequence
+from itertools import chain
+from operator import itemgetter
+from typing import Any, Generic
 
-from immutables import Map, MapMutation
+from immutables import Map
 
-from manager.core.store.state import MAX_TUPLE_IDS, Ids, StoreState, TableState, ids_of
-from manager.core.store.tables import T, Table
-
-V = TypeVar("V")
-
-
-class _MapDraft(Generic[V]):
-    """A persistent map that is mutated in place until `freeze` is called."""
-
-    __slots__ = ("_map", "_mutation")
-
-    def __init__(self, base: Map[str, V]) -> None:
-        self._map = base
-        self._mutation: MapMutation[str, V] | None = None
-
-    def get(self, key: str) -> V | None:
-        return self._map.get(key) if self._mutation is None else self._mutation.get(key)
-
-    def put(self, key: str, value: V) -> None:
-        if self._mutation is None:
-            self._mutation = self._map.mutate()
-        self._mutation[key] = value
-
-    def drop(self, key: str) -> None:
-        if self._mutation is None:
-            self._mutation = self._map.mutate()
-        del self._mutation[key]
-
-    def freeze(self) -> Map[str, V]:
-        if self._mutation is not None:
-            self._map = self._mutation.finish()
-            self._mutation = None
-        return self._map
-
-
-class _IndexDraft:
-    """A draft of one index: sets of ids by key. Large sets are mutated in place until read."""
-
-    __slots__ = ("_mutations", "_sets")
-
-    def __init__(self, base: Map[str, Ids]) -> None:
-        self._sets = _MapDraft(base)
-        self._mutations: dict[str, MapMutation[str, None]] = {}
-
-    def add(self, key: str, object_id: str) -> None:
-        mutation = self._mutations.get(key)
-        if mutation is not None:
-            mutation[object_id] = None
-            return
-        ids = self._sets.get(key)
-        if ids is None:
-            self._sets.put(key, (object_id,))
-        elif isinstance(ids, tuple) and len(ids) < MAX_TUPLE_IDS:
-            self._sets.put(key, _insert_sorted(ids, object_id))
-        else:
-            self._start_mutation(key, ids)[object_id] = None
-
-    def discard(self, key: str, object_id: str) -> None:
-        mutation = self._mutations.get(key)
-        if mutation is None:
-            ids = self._sets.get(key)
-            assert ids is not None
-            if isinstance(ids, tuple):
-                self._store(key, tuple(other_id for other_id in ids if other_id != object_id))
-                return
-            mutation = self._start_mutation(key, ids)
-        del mutation[object_id]
-
-    def move(self, before: Sequence[str], after: Sequence[str], object_id: str) -> None:
-        if before != after:
-            for key in set(before).difference(after):
-                self.discard(key, object_id)
-            for key in set(after).difference(before):
-                self.add(key, object_id)
-
-    def ids(self, key: str) -> Collection[str]:
-        if key in self._mutations:
-            self._finish_mutation(key)
-        return ids_of(self._sets.get(key))
-
-    def freeze(self) -> Map[str, Ids]:
-        for key in list(self._mutations):
-            self._finish_mutation(key)
-        return self._sets.freeze()
-
-    def _start_mutation(self, key: str, ids: Ids) -> MapMutation[str, None]:
-        base: Map[str, None] = Map(dict.fromkeys(ids)) if isinstance(ids, tuple) else ids
-        mutation = self._mutations[key] = base.mutate()
-        return mutation
-
-    def _finish_mutation(self, key: str) -> None:
-        ids = self._mutations.pop(key).finish()
-        self._store(key, ids if len(ids) > MAX_TUPLE_IDS else tuple(sorted(ids)))
-
-    def _store(self, key: str, ids: Ids) -> None:
-        if ids:
-            self._sets.put(key, ids)
-        else:
-            self._sets.drop(key)
-
-
-def _insert_sorted(ids: tuple[str, ...], object_id: str) -> tuple[str, ...]:
-    position = bisect_left(ids, object_id)
-    if ids[position : position + 1] == (object_id,):
-        return ids
-    return (*ids[:position], object_id, *ids[position:])
+from manager.core.store.state import Ids, StoreState, TableState, with_ids, without_ids
+from manager.core.store.tables import T, Table, TableIndex
 
 
 class TableDraft(Generic[T]):
     """A draft of one table."""
 
-    __slots__ = ("_indexes", "_objects", "table")
+    __slots__ = ("_state", "_writes", "table")
 
     def __init__(self, base: TableState[T]) -> None:
         self.table: Table[T] = base.table
-        self._objects = _MapDraft(base.objects)
-        self._indexes = {name: _IndexDraft(sets) for name, sets in base.indexes.items()}
+        self._state = base
+        self._writes: dict[str, T | None] = {}
 
     def get(self, object_id: str) -> T | None:
         """Return the object as last written, or None."""
-        return self._objects.get(object_id)
+        writes = self._writes
+        return writes[object_id] if object_id in writes else self._state.objects.get(object_id)
 
     def ids(self, index: str, key: str) -> Collection[str]:
         """Return the ids of the objects with this key, in no particular order."""
-        return self._indexes[index].ids(key)
+        return self.freeze().ids(index, key)
 
     def all(self) -> Iterable[T]:
         """Return all objects, in no particular order."""
-        return self._objects.freeze().values()
+        return self.freeze().all()
 
     def size(self) -> int:
         """Return the number of objects."""
-        return len(self._objects.freeze())
+        return self.freeze().size()
 
-    def put(self, item: T) -> T | None:
-        """Write an object; return the replaced one."""
-        table, old = self.table, self._objects.get(item.id)
-        self._objects.put(item.id, item)
-        if old is None:
-            for name, index in table.indexes.items():
-                for key in index.keys(item):
-                    self._indexes[name].add(key, item.id)
-        else:
-            self._reindex(old, item)
-        return old
-
-    def replace_equal(self, item: T) -> None:
-        """Replace an object with an equal object, without updating the indexes."""
-        self._objects.put(item.id, item)
-
-    def _reindex(self, old: T, item: T) -> None:
-        table = self.table
-        before, after = table.indexed_values(old), table.indexed_values(item)
-        if before == after:
-            return
-        changed = zip(table.indexes_by_field, before, after, strict=True)
-        stale_indexes = {
-            name: None
-            for names, old_value, new_value in changed
-            if old_value != new_value
-            for name in names
-        }
-        for name in stale_indexes:
-            keys = table.indexes[name].keys
-            self._indexes[name].move(keys(old), keys(item), item.id)
-
-    def drop(self, object_id: str) -> T:
-        """Remove and return an existing object."""
-        old = self._objects.get(object_id)
-        assert old is not None
-        self._objects.drop(object_id)
-        for name, index in self.table.indexes.items():
-            for key in set(index.keys(old)):
-                self._indexes[name].discard(key, object_id)
-        return old
+    def put(self, object_id: str, item: T | None) -> None:
+        """Write an object; None removes it."""
+        self._writes[object_id] = item
 
     def freeze(self) -> TableState[T]:
-        """Return the table in its current state."""
-        indexes = {name: index.freeze() for name, index in self._indexes.items()}
-        return TableState(self.table, self._objects.freeze(), indexes)
+        """Return the table in its current state. The draft stays usable."""
+        if self._writes:
+            self._state = _merge_writes(self._state, self._writes)
+            self._writes = {}
+        return self._state
+
+
+def _merge_writes(state: TableState[T], writes: dict[str, T | None]) -> TableState[T]:
+    table, objects = state.table, state.objects.mutate()
+    created: list[T] = []
+    removed: list[T] = []
+    moved: list[tuple[T, T]] = []
+    indexed_values = table.indexed_values
+    for object_id, new in writes.items():
+        old = objects.get(object_id)
+        if new is not None:
+            objects[new.id] = new
+            if old is None:
+                created.append(new)
+            elif indexed_values(old) != indexed_values(new):
+                moved.append((old, new))
+        elif old is not None:
+            del objects[object_id]
+            removed.append(old)
+    indexes = state.indexes
+    if created or removed or moved:
+        indexes = {
+            name: _update_index(indexes[name], index, created, removed, moved)
+            for name, index in table.indexes.items()
+        }
+    return TableState(table, objects.finish(), indexes)
+
+
+def _update_index(
+    sets: Map[str, Ids],
+    index: TableIndex[T],
+    created: Sequence[T],
+    removed: Sequence[T],
+    moved: Sequence[tuple[T, T]],
+) -> Map[str, Ids]:
+    """Return an index with these changes. `moved` has the objects with a changed indexed field."""
+    keys, values = index.keys, index.values
+    rekeyed = [
+        (old, new) for old, new in moved if values(old) != values(new) and keys(old) != keys(new)
+    ]
+    if not (created or removed or rekeyed):
+        return sets
+    mutation = sets.mutate()
+    for key, ids in _group_ids(chain(removed, map(itemgetter(0), rekeyed)), keys).items():
+        if remaining := without_ids(mutation[key], ids):
+            mutation[key] = remaining
+        else:
+            del mutation[key]
+    for key, ids in _group_ids(chain(created, map(itemgetter(1), rekeyed)), keys).items():
+        mutation[key] = with_ids(mutation.get(key, ()), ids)
+    return mutation.finish()
+
+
+def _group_ids(items: Iterable[T], keys: Callable[[T], Sequence[str]]) -> dict[str, list[str]]:
+    ids_by_key: dict[str, list[str]] = {}
+    for item in items:
+        for key in keys(item):
+            if key in ids_by_key:
+                ids_by_key[key].append(item.id)
+            else:
+                ids_by_key[key] = [item.id]
+    return ids_by_key
 
 
 class StoreDraft:
@@ -214,7 +141,7 @@ class StoreDraft:
         draft = self._tables.get(table.kind)
         if draft is None:
             draft = self._tables[table.kind] = TableDraft(self._base.tables[table.kind])
-        return cast("TableDraft[T]", draft)
+        return draft
 
     def freeze(self, *, version: int, sequence: int) -> StoreState:
         """Return the current state."""

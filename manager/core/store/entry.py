@@ -8,17 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, TypeAlias, TypeVar
+from itertools import groupby
+from operator import itemgetter
+from typing import TypeAlias, TypeVar
 
-from manager.core.objects.meta import Meta, StoredObject
-from manager.core.store.apply import ApplyResult, OldObjects, freeze
-from manager.core.store.codec import CODECS, FieldReader
+from msgspec import structs
+
+from manager.core.objects.meta import StoredObject
+from manager.core.store.apply import ApplyResult, Differences, freeze
+from manager.core.store.codec import FieldReader, get_codec
 from manager.core.store.command import CommandWriter
-from manager.core.store.command import ObjectChange as WireChange
 from manager.core.store.draft import StoreDraft
 from manager.core.store.errors import ChangeTooLarge
 from manager.core.store.state import StoreState
-from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
 
 R = TypeVar("R")
@@ -55,7 +57,7 @@ class EntryBuilder:
         self._now_ns = now_ns
         self._limits = limits
         self._reader = reader
-        self._old_objects: OldObjects = {}
+        self._differences: Differences = {}
         self._data = b""
 
     @property
@@ -78,13 +80,13 @@ class EntryBuilder:
         transaction.begin()
         try:
             result = change(transaction)
-            old_objects = self._write()
+            written = self._write()
         except BaseException:
             transaction.undo()
             self._writer.rollback_to(mark)
             raise
-        for key, old in old_objects.items():
-            self._old_objects.setdefault(key, old)
+        for key, old, new in written:
+            self._differences.setdefault(key, [old, new])[1] = new
         return result
 
     def encode(self) -> bytes:
@@ -101,28 +103,27 @@ class EntryBuilder:
         draft, pending_version = self._draft, self._transaction.pending_version
         if state is not draft.base or index != pending_version or data != self._data:
             return None
-        return freeze(draft, self._old_objects, index, self._now_ns)
+        return freeze(draft, self._differences, index, self._now_ns)
 
-    def _write(self) -> OldObjects:
-        """Encode the writes of the last change; return the previous objects."""
-        was_empty, limit_bytes = self.is_empty, self._limits.max_bytes
-        old_objects: OldObjects = {}
-        for table, old, new in self._transaction.changes():
-            change = self._writer.add(table, old, new)
-            if self._writer.size_bytes > limit_bytes:
-                size_bytes = self._writer.size_bytes
-                raise ChangeTooLarge(size_bytes, limit_bytes) if was_empty else EntryFull
-            if new is not None:
-                self._read_back(table, old, new, change)
-            old_objects[table.kind, change.id] = old
-        return old_objects
+    def _write(self) -> list[tuple[tuple[str, str], StoredObject | None, StoredObject | None]]:
+        """Encode the writes of the last change; return their keys, old objects and new objects.
 
-    def _read_back(
-        self, table: Table[Any], old: StoredObject | None, new: StoredObject, change: WireChange
-    ) -> None:
-        """Replace the written object by its decoded form, which all managers will have."""
-        codec, meta = CODECS[table.kind], new.meta
-        if old is not None:
-            meta = Meta(meta.version_index, old.meta.created_ns, meta.updated_ns)
-        values = self._reader.read(codec, change.own, change.shared_positions, self._writer.shared)
-        self._draft.table(table).replace_equal(codec.build(old, new.id, meta, values))
+        Each written object is replaced by its decoded form, which all managers will have.
+        """
+        writer, was_empty, written = self._writer, self.is_empty, []
+        shared, read = writer.shared, self._reader.read
+        for table, differences in groupby(self._transaction.changes(), itemgetter(0)):
+            codec, draft = get_codec(table.kind), self._draft.table(table)
+            for _, old, new in differences:
+                change, stored = writer.add(codec, old, new), None
+                if new is not None:
+                    meta = new.meta
+                    if old is not None and meta.created_ns != old.meta.created_ns:
+                        # Followers see a removal followed by a creation as an update.
+                        meta = structs.replace(meta, created_ns=old.meta.created_ns)
+                    stored = read(codec, old, change, shared, meta)
+                    draft.put(change.id, stored)
+                written.append(((table.kind, change.id), old, stored))
+        if writer.size_bytes > (limit_bytes := self._limits.max_bytes) and written:
+            raise ChangeTooLarge(writer.size_bytes, limit_bytes) if was_empty else EntryFull
+        return written

@@ -2,31 +2,34 @@
 
 Layout: each frame is a 4-byte length (big-endian) and an envelope as in commands. The first frame
 is the header; the last is the trailer with the number of objects; the frames between are chunks
-with rows of one kind each. Rows are sorted by kind and id, so equal states have equal snapshots.
+with rows of one kind each. The order of rows depends only on the objects, so equal states have
+equal snapshots. Readers accept any order.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 import msgspec
-from msgspec import Raw, Struct
+from msgspec import Raw, Struct, structs
 from msgspec.msgpack import Decoder, Encoder
 
 from manager.core.objects.meta import Meta, StoredObject
-from manager.core.store.codec import CODECS, FieldCodec, FieldReader, FieldWriter, get_codec
+from manager.core.store.codec import FieldCodec, FieldReader, FieldWriter, get_codec
 from manager.core.store.command import decode_envelope
 from manager.core.store.draft import StoreDraft
 from manager.core.store.errors import UnreadableState
 from manager.core.store.migrate import migrate_fields, needs_migration
 from manager.core.store.state import StoreState, TableState, empty_state, ids_of
-from manager.core.store.tables import TABLES
 
 FORMAT: Final = "skep-store"
 CHUNK_OBJECTS: Final = 250
 CHUNK_BYTES: Final = 256 * 1024
 _LENGTH_BYTES: Final = 4
+# The objects that are grouped, or merged into the maps, in one step of a few milliseconds.
+_STEP_OBJECTS: Final = 2_000
 
 
 class Row(Struct, frozen=True, array_like=True, gc=False):
@@ -69,28 +72,40 @@ _FRAME_DECODER: Final[Decoder[SnapshotHeader | RowChunk | SnapshotTrailer]] = De
 
 
 def encode_snapshot(state: StoreState) -> Iterator[bytes]:
-    """Yield the snapshot of a state frame by frame; each takes a few milliseconds.
+    """Yield the snapshot of a state in steps of a few milliseconds: a frame, or no bytes.
 
-    A state never changes, so this can run in its own thread.
+    A state never changes, so this can run between other work, or in its own thread.
     """
     schema = state.schema
     yield _encode_frame(
         schema, SnapshotHeader(format=FORMAT, version=state.version, sequence=state.sequence)
     )
-    count = 0
-    for kind, table in state.tables.items():
-        writer = _ChunkWriter(CODECS[kind], schema)
-        for object_id in _sorted_ids(table):
-            if writer.add(table.objects[object_id]):
-                yield writer.flush()
-        if writer.rows:
-            yield writer.flush()
-        count += len(table.objects)
+    for table in state.tables.values():
+        if table.size():
+            yield from _encode_table(table, schema)
+    count = sum(table.size() for table in state.tables.values())
     yield _encode_frame(schema, SnapshotTrailer(objects=count))
 
 
+def _encode_table(table: TableState[Any], schema: int) -> Iterator[bytes]:
+    """Yield the objects group by group, since each chunk repeats the shared values that it uses."""
+    groups: defaultdict[str, list[StoredObject]] = defaultdict(list)
+    for count, object_id in enumerate(_sorted_ids(table), 1):
+        item = table.objects[object_id]
+        groups[table.table.group(item)].append(item)
+        if count % _STEP_OBJECTS == 0:
+            yield b""
+    writer = _ChunkWriter(get_codec(table.table.kind), schema)
+    for key in list(groups):
+        for item in groups.pop(key):
+            if writer.add(item):
+                yield writer.flush()
+    if writer.rows:
+        yield writer.flush()
+
+
 def _sorted_ids(table: TableState[Any]) -> Iterator[str]:
-    """Yield the ids in order. Sorting all at once would block other threads."""
+    """Yield the ids in order. Sorting all at once would take too long a step."""
     buckets = table.indexes["bucket"]
     for key in sorted(buckets):
         yield from sorted(ids_of(buckets[key]))
@@ -130,22 +145,19 @@ class _ChunkWriter:
 
     def _reset(self) -> None:
         self._writer = FieldWriter()
-        self._own_bytes = 0
         self.rows: list[Row] = []
 
     def add(self, item: StoredObject) -> bool:
         """Add an object; return whether the chunk is full."""
-        values = self._codec.changes(None, item)
-        own, shared_positions, _ = self._writer.write(self._codec.table, values)
+        values = self._codec.diff(self._codec.blank, item)
+        own, shared_positions = self._writer.write(self._codec.table, values)
         meta = item.meta
         self.rows.append(
             Row(
                 item.id, meta.version_index, meta.created_ns, meta.updated_ns, own, shared_positions
             )
         )
-        self._own_bytes += sum(len(bytes(raw)) for raw in own.values())
-        size_bytes = self._own_bytes + self._writer.size_bytes
-        return len(self.rows) >= CHUNK_OBJECTS or size_bytes >= CHUNK_BYTES
+        return len(self.rows) >= CHUNK_OBJECTS or self._writer.size_bytes >= CHUNK_BYTES
 
     def flush(self) -> bytes:
         """Return the chunk and start the next one."""
@@ -162,7 +174,8 @@ class _SnapshotLoader:
         self._reader = reader
         self._draft = StoreDraft(empty_state())
         self._header: SnapshotHeader | None = None
-        self._count = 0
+        self._metas: dict[Meta, Meta] = {}
+        self._count = self._unmerged_count = 0
         self._is_complete = False
 
     def read(self, frame: bytes) -> None:
@@ -187,30 +200,32 @@ class _SnapshotLoader:
     def finish(self) -> StoreState:
         if self._header is None or not self._is_complete:
             raise UnreadableState("the snapshot is incomplete")
-        return self._draft.freeze(version=self._header.version, sequence=self._header.sequence)
+        state = self._draft.freeze(version=self._header.version, sequence=self._header.sequence)
+        if sum(table.size() for table in state.tables.values()) != self._count:
+            raise UnreadableState("an object occurs twice in the snapshot")
+        return state
 
     def _load_chunk(self, chunk: RowChunk, schema: int) -> None:
         codec = get_codec(chunk.kind)
-        table = self._draft.table(TABLES[chunk.kind])
-        for row in chunk.rows:
-            own, shared_positions = self._fields(row, chunk, schema)
-            values = self._reader.read(codec, own, shared_positions, chunk.shared)
+        table, rows = self._draft.table(codec.table), chunk.rows
+        if needs_migration(schema):
+            rows = [_migrate_row(row, chunk, schema) for row in rows]
+        for row in rows:
             meta = Meta(row.version_index, row.created_ns, row.updated_ns)
-            if table.put(codec.build(None, row.id, meta, values)) is not None:
-                raise UnreadableState(f"{chunk.kind} {row.id} occurs twice")
-        self._count += len(chunk.rows)
+            meta = self._metas.setdefault(meta, meta)
+            table.put(row.id, self._reader.read(codec, None, row, chunk.shared, meta))
+        self._count += len(rows)
+        self._unmerged_count += len(rows)
+        if self._unmerged_count >= _STEP_OBJECTS:
+            self._draft.freeze(version=0, sequence=0)
+            self._metas.clear()
+            self._unmerged_count = 0
 
-    @staticmethod
-    def _fields(
-        row: Row, chunk: RowChunk, schema: int
-    ) -> tuple[Mapping[str, Raw], Mapping[str, int]]:
-        if not needs_migration(schema):
-            return row.own, row.shared_positions
-        own = {
-            **row.own,
-            **{name: chunk.shared[index] for name, index in row.shared_positions.items()},
-        }
-        return migrate_fields(schema, chunk.kind, own), {}
+
+def _migrate_row(row: Row, chunk: RowChunk, schema: int) -> Row:
+    shared = {name: chunk.shared[position] for name, position in row.shared_positions.items()}
+    own = migrate_fields(schema, chunk.kind, {**row.own, **shared})
+    return structs.replace(row, own=own, shared_positions={})
 
 
 def _encode_frame(schema: int, part: SnapshotHeader | RowChunk | SnapshotTrailer) -> bytes:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from bisect import bisect_left
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeAlias
 
@@ -25,6 +26,31 @@ The representation depends on the size only, not on the set's history.
 def ids_of(ids: Ids | None) -> Collection[str]:
     """Return the set's ids as a collection."""
     return () if ids is None else ids
+
+
+def with_ids(ids: Ids, added: Sequence[str]) -> Ids:
+    """Return a set with at least one more id, which it does not have yet."""
+    if not isinstance(ids, tuple):
+        return ids.update(dict.fromkeys(added)) if len(added) > 1 else ids.set(added[0], None)
+    if len(added) > 1 or len(ids) == MAX_TUPLE_IDS:
+        return _pack({*ids, *added})
+    position = bisect_left(ids, added[0])
+    return (*ids[:position], added[0], *ids[position:])
+
+
+def without_ids(ids: Ids, removed: Sequence[str]) -> Ids:
+    """Return a set without some of its ids."""
+    if isinstance(ids, tuple):
+        return _pack({*ids}.difference(removed))
+    mutation = ids.mutate()
+    for object_id in removed:
+        mutation.pop(object_id, None)
+    remaining = mutation.finish()
+    return remaining if len(remaining) > MAX_TUPLE_IDS else _pack(remaining)
+
+
+def _pack(ids: Collection[str]) -> Ids:
+    return Map(dict.fromkeys(ids)) if len(ids) > MAX_TUPLE_IDS else tuple(sorted(ids))
 
 
 @dataclass(frozen=True, slots=True)

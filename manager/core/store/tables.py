@@ -14,8 +14,6 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Any, Generic, TypeVar
 
-from msgspec import structs
-
 from api.cluster_errors import (
     ConfigExists,
     NameConflict,
@@ -69,16 +67,21 @@ class TableIndex(Generic[T]):
     keys: Callable[[T], Sequence[str]]
     fields: tuple[str, ...]
     ignores_case: bool = False
+    values: Callable[[T], object] = field(init=False)
+
+    def __post_init__(self) -> None:
+        """Derive the getter of `fields`."""
+        object.__setattr__(self, "values", attrgetter(*self.fields))
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class Table(Generic[T]):
     """The schema of one kind of object.
 
     `name` returns an object's unique name; None for kinds without unique names. Fields in `shared`
-    have equal values in many objects, and are written and kept once. Fields in `repeated` often
-    repeat the value of the previous object. `interners` maps fields to functions that intern their
-    values, to save memory.
+    have equal values in many objects, and are written and kept once. `interners` maps fields to
+    functions that intern their values, to save memory. Objects with the same `group` tend to have
+    the same shared values, so a snapshot keeps them together.
     """
 
     kind: str
@@ -86,30 +89,18 @@ class Table(Generic[T]):
     indexes: Mapping[str, TableIndex[T]]
     name: Callable[[T], str] | None = None
     shared: frozenset[str] = frozenset()
-    repeated: frozenset[str] = frozenset()
+    group: Callable[[T], str] = lambda _: ""
     interners: Mapping[str, Callable[[Any], Any]] = field(default_factory=dict)
     conflict_error: Callable[[str], NameConflict] = lambda _: NameConflict()
     not_found_error: Callable[[str], NotFound] | None = None
-    fields: tuple[str, ...] = field(init=False)
-    values: Callable[[T], tuple[Any, ...]] = field(init=False)
-    indexed_values: Callable[[T], tuple[Any, ...]] = field(init=False)
-    indexes_by_field: tuple[tuple[str, ...], ...] = field(init=False)
+    indexed_values: Callable[[T], object] = field(init=False)
 
     def __post_init__(self) -> None:
-        """Derive the stored field names, and getters for all fields and for the indexed fields.
-
-        Each getter has an extra last attribute, so that it always returns a tuple. The names of the
-        indexes are in the same order as the indexed values.
-        """
-        fields = [f for f in structs.fields(self.type) if f.name not in {"id", "meta"}]
+        """Add the index `bucket`, and derive the getter of all indexed fields."""
         indexes = {"bucket": _BUCKET, **self.indexes}
         indexed = sorted({name for index in indexes.values() for name in index.fields})
-        by_field = [tuple(n for n, i in indexes.items() if name in i.fields) for name in indexed]
-        object.__setattr__(self, "fields", tuple(f.encode_name for f in fields))
         object.__setattr__(self, "indexes", indexes)
-        object.__setattr__(self, "values", attrgetter(*(f.name for f in fields), "id"))
-        object.__setattr__(self, "indexed_values", attrgetter(*indexed, "id"))
-        object.__setattr__(self, "indexes_by_field", (*by_field, ()))
+        object.__setattr__(self, "indexed_values", attrgetter(*indexed))
 
     def not_found(self, object_id: str) -> NotFound:
         """Return the error for a missing object."""
@@ -211,8 +202,10 @@ def _https_hosts(service: Service) -> tuple[str, ...]:
     return _hosts(service) if get_certificate_settings(service.spec.Labels) else ()
 
 
-def _networks_of_task(task: Task) -> list[str]:
+def _networks_of_task(task: Task) -> Sequence[str]:
     """Return the cluster networks of a task; node-local networks need no index."""
+    if not task.networks:
+        return ()
     return [
         network.network_id
         for network in task.networks
@@ -229,8 +222,8 @@ def _contents_of_service(service: Service) -> list[str]:
 
 
 def _contents_of_task(task: Task) -> list[str]:
-    notified_ids = () if task.reload is None else task.reload.notified_ids
-    return [*{*secret_and_config_ids(task.spec), *notified_ids}]
+    ids = secret_and_config_ids(task.spec)
+    return ids if task.reload is None else [*ids, *task.reload.notified_ids]
 
 
 def _contents_of_revision(revision: Revision) -> list[str]:
@@ -292,7 +285,7 @@ TASKS: Table[Task] = Table(
         "content": TableIndex(_contents_of_task, ("spec", "reload")),
     },
     shared=frozenset({"spec", "service_labels", "endpoint", "log_driver"}),
-    repeated=frozenset({"networks", "generic_resources", "volumes"}),
+    group=attrgetter("service_id"),
     interners={"status": intern_status},
     not_found_error=NoSuchTask,
 )

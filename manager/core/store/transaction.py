@@ -14,7 +14,7 @@ from typing import Any, Generic
 from msgspec import structs
 
 from api.cluster_errors import NameConflict, StaleVersion
-from manager.core.objects.meta import Meta, StoredObject
+from manager.core.objects.meta import MetaCache, StoredObject
 from manager.core.store.command import Difference
 from manager.core.store.draft import StoreDraft, TableDraft
 from manager.core.store.query import Rows
@@ -49,16 +49,13 @@ from manager.core.store.tables import (
 class _Journal:
     """The undo log of the running change, and the version and time for its writes."""
 
-    __slots__ = ("now_ns", "originals", "pending_version", "schema")
+    __slots__ = ("metas", "now_ns", "originals", "schema")
 
-    def __init__(self, now_ns: int, pending_version: int, schema: int) -> None:
+    def __init__(self, now_ns: int, metas: MetaCache, schema: int) -> None:
         self.schema = schema
         self.now_ns = now_ns
-        self.pending_version = pending_version
-        self.originals: dict[tuple[str, str], tuple[Table[Any], StoredObject | None]] = {}
-
-    def record(self, table: Table[T], old: T | None, object_id: str) -> None:
-        self.originals.setdefault((table.kind, object_id), (table, old))
+        self.metas = metas
+        self.originals: dict[tuple[str, str], tuple[TableDraft[Any], StoredObject | None]] = {}
 
 
 class EditableRows(Rows[T]):
@@ -78,7 +75,6 @@ class EditableRows(Rows[T]):
         """
         assert item.id, "an object needs an id"
         assert self._draft.get(item.id) is None, f"{self._table.kind} {item.id} exists"
-        self._check_name(item)
         return self._write(None, item)
 
     def update(self, item: T, *, version: int | None = None) -> T:
@@ -90,28 +86,27 @@ class EditableRows(Rows[T]):
         old = self.require(item.id)
         if (item.meta.version_index if version is None else version) != old.meta.version_index:
             raise StaleVersion
-        self._check_name(item)
         return self._write(old, item)
 
     def remove(self, object_id: str) -> T:
         """Remove and return an object. Errors: the kind's NotFound."""
-        self.require(object_id)
-        old = self._draft.drop(object_id)
-        self._journal.record(self._table, old, object_id)
+        old = self.require(object_id)
+        self._draft.put(object_id, None)
+        self._journal.originals.setdefault((self._table.kind, object_id), (self._draft, old))
         return old
 
     def _write(self, old: T | None, item: T) -> T:
-        journal = self._journal
-        created_ns = journal.now_ns if old is None else old.meta.created_ns
-        meta = Meta(journal.pending_version, created_ns, journal.now_ns)
+        table, journal = self._table, self._journal
+        if table.name is not None:
+            self._check_name(table.name(item), item.id)
+        meta = journal.metas[journal.now_ns if old is None else old.meta.created_ns]
         stored = structs.replace(item, meta=meta)
-        self._draft.put(stored)
-        journal.record(self._table, old, item.id)
+        self._draft.put(item.id, stored)
+        journal.originals.setdefault((table.kind, item.id), (self._draft, old))
         return stored
 
-    def _check_name(self, item: T) -> None:
-        name = self._table.name(item) if self._table.name is not None else ""
-        if name and any(other != item.id for other in self._draft.ids("name", name.lower())):
+    def _check_name(self, name: str, object_id: str) -> None:
+        if name and any(other != object_id for other in self._draft.ids("name", name.lower())):
             error: NameConflict = self._table.conflict_error(name)
             raise error
 
@@ -162,7 +157,7 @@ class Transaction:
 
     def __init__(self, draft: StoreDraft, now_ns: int) -> None:
         self._draft = draft
-        self._journal = _Journal(now_ns, draft.base.version + 1, draft.schema)
+        self._journal = _Journal(now_ns, MetaCache(self.pending_version, now_ns), draft.schema)
         self._rows: dict[str, EditableRows[Any]] = {}
         self.now_ns = now_ns
 
@@ -183,7 +178,7 @@ class Transaction:
     @property
     def pending_version(self) -> int:
         """The provisional version of objects written here."""
-        return self._journal.pending_version
+        return self._draft.base.version + 1
 
     def rows(self, table: Table[T]) -> EditableRows[T]:
         """Return the objects of one table."""
@@ -194,10 +189,10 @@ class Transaction:
 
     def changes(self) -> Iterator[Difference]:
         """Yield (table, old object, new object) for each written object, in order."""
-        for (_, object_id), (table, old) in self._journal.originals.items():
-            new: StoredObject | None = self._draft.table(table).get(object_id)
+        for (_, object_id), (draft, old) in self._journal.originals.items():
+            new: StoredObject | None = draft.get(object_id)
             if old is not None or new is not None:
-                yield table, old, new
+                yield draft.table, old, new
 
     @contextmanager
     def savepoint(self) -> Iterator[None]:
@@ -215,11 +210,7 @@ class Transaction:
 
     def undo(self) -> None:
         """Undo the running change."""
-        for (_, object_id), (table, old) in reversed(self._journal.originals.items()):
-            draft = self._draft.table(table)
-            if old is not None:
-                draft.put(old)
-            elif draft.get(object_id) is not None:
-                draft.drop(object_id)
+        for (_, object_id), (draft, old) in self._journal.originals.items():
+            draft.put(object_id, old)
         self._journal.originals.clear()
         self._draft.schema = self._journal.schema

@@ -23,7 +23,7 @@ if TYPE_CHECKING:  # the store's tables import this module
 def secret_and_config_ids(spec: TaskSpec) -> list[str]:
     """Return the ids of a spec's secrets and configs."""
     container = spec.ContainerSpec
-    if container is None:
+    if container is None or not (container.Secrets or container.Configs):
         return []
     return [
         *(reference.SecretID for reference in container.Secrets),
