@@ -29,7 +29,7 @@ from process.tasks import finish_in_thread
 log = structlog.get_logger(__name__)
 
 _T = TypeVar("_T")
-_COMPACT_BATCH_SIZE = 512
+_COMPACT_BATCH_SIZE = 128
 _RESEAL_BATCH_SIZE = 128
 _DELETE_BATCH_SIZE = 4
 

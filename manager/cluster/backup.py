@@ -19,7 +19,7 @@ async def back_up(env: ManagerEnv, existing_key: str = "") -> tuple[str, AsyncIt
     """
     await env.leadership.read_barrier()
     view = env.store.view()
-    chunks = env.store.snapshot()
+    chunks = filter(None, env.store.snapshot())
     header = BackupHeader(
         ClusterID=next((cluster.id for cluster in view.clusters), ""),
         Index=view.version,

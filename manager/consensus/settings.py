@@ -17,6 +17,7 @@ class ConsensusSettings:
     read_timeout_s:     how long a read waits for the leader; it retries after read_retry_s.
     outcome_timeout_s:  how long a proposal waits for its outcome after leadership was lost.
     snapshot_entries, snapshot_bytes:  take a snapshot after applying this many entries or bytes.
+    small_snapshot_bytes:  a larger snapshot also waits until the log has grown by its size.
     trailing_entries, trailing_bytes:  how much log to keep after compaction, for slow followers.
     promote_lag:        a learner at most this many entries behind is promoted to voter.
     """
@@ -29,6 +30,7 @@ class ConsensusSettings:
     outcome_timeout_s: float = 3.0
     snapshot_entries: int = 10_000
     snapshot_bytes: int = 32 << 20
+    small_snapshot_bytes: int = 4 << 20
     trailing_entries: int = 2_000
     trailing_bytes: int = 8 << 20
     promote_lag: int = 100

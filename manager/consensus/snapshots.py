@@ -41,15 +41,22 @@ class SnapshotManager:
         self._pin_counts: Counter[int] = Counter()
         self._pinned_indexes: dict[int, int] = {}
         self._bytes_at_snapshot = 0
+        self._size_bytes = 0  # of the current snapshot
         self._snapshot_lock = asyncio.Lock()
         self.current = current
 
     def on_applied(self, index: int, total_bytes: int) -> None:
-        """Request a snapshot if enough entries or bytes were applied since the last snapshot."""
+        """Request a snapshot if enough entries or bytes were applied since the last snapshot.
+
+        A large snapshot is replaced only when the log has grown by its size, so that the cost of
+        snapshots for each write does not grow with the state.
+        """
         if self._snapshot_lock.locked():
             return
         new_entry_count = index - self.current.meta.index
         new_bytes = total_bytes - self._bytes_at_snapshot
+        if self._size_bytes > max(new_bytes, self._settings.small_snapshot_bytes):
+            return
         if new_entry_count >= self._settings.snapshot_entries or (
             new_entry_count > 0 and new_bytes >= self._settings.snapshot_bytes
         ):
@@ -86,21 +93,26 @@ class SnapshotManager:
     async def _store(
         self, meta: SnapshotMeta, member_table: MemberTable, chunks: Iterator[bytes]
     ) -> None:
-        handle, count = await self._storage.stage_snapshot(), 0
-        while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
+        handle, count, size_bytes = await self._storage.stage_snapshot(), 0, 0
+        # Not in a thread: the event loop would wait for the GIL after each of its system calls.
+        for chunk in chunks:
+            if not chunk:
+                await asyncio.sleep(0)
+                continue
             await self._storage.write_chunk(handle, count, chunk)
             count += 1
+            size_bytes += len(chunk)
         stored = StoredSnapshot(meta, encode_member_table(member_table), count, handle)
         if not await self._storage.save_snapshot(stored) or meta.index <= self.current.meta.index:
             await self._storage.delete_chunks(handle)
             return
         self._cache.create_snapshot(meta.index, meta.conf, stored.encoded_member_table)
-        log.info("raft.dump_taken", index=meta.index, pieces=count)
-        await self._set_current(stored)
+        log.info("raft.dump_taken", index=meta.index, pieces=count, size_bytes=size_bytes)
+        await self._set_current(stored, size_bytes)
 
-    async def on_received(self, stored: StoredSnapshot) -> None:
+    async def on_received(self, stored: StoredSnapshot, size_bytes: int) -> None:
         """Switch to a snapshot from the leader, which has replaced the log."""
-        await self._set_current(stored)
+        await self._set_current(stored, size_bytes)
 
     @asynccontextmanager
     async def pin(self) -> AsyncIterator[tuple[StoredSnapshot, AsyncIterator[bytes]]]:
@@ -122,7 +134,8 @@ class SnapshotManager:
         for number in range(stored.chunk_count):
             yield await self._storage.read_chunk(stored.handle, number)
 
-    async def _set_current(self, stored: StoredSnapshot) -> None:
+    async def _set_current(self, stored: StoredSnapshot, size_bytes: int) -> None:
+        self._size_bytes = size_bytes
         old, self.current = self.current, stored
         if old.handle not in {0, stored.handle} and old.handle not in self._pin_counts:
             await self._storage.delete_chunks(old.handle)
@@ -138,13 +151,13 @@ class SnapshotManager:
         """Return the last index to delete.
 
         The trailing entries are kept for slow followers, as are all entries after a pinned
-        snapshot.
+        snapshot. A large snapshot is slow to send, so more entries are kept with it.
         """
+        max_bytes = max(self._settings.trailing_bytes, self._size_bytes // 4)
         snapshot_index = self.current.meta.index
         index = max(snapshot_index - self._settings.trailing_entries, self._cache.first_index() - 1)
         while (
-            index < snapshot_index
-            and self._cache.size_between(index, snapshot_index) > self._settings.trailing_bytes
+            index < snapshot_index and self._cache.size_between(index, snapshot_index) > max_bytes
         ):
             index += max(1, (snapshot_index - index) // 2)
         return min([index, *self._pinned_indexes.values()])

@@ -9,9 +9,8 @@ from typing import Protocol
 class StateMachine(Protocol):
     """A deterministic state machine: the same entries give the same state on all managers.
 
-    Calls come from the event loop. Only `load`, and the iterator that `snapshot` returns, run in a
-    thread, concurrently with `apply` and with reads. An error from `apply` or `load` stops the
-    manager.
+    Calls come from the event loop. Only `load` runs in a thread, concurrently with reads. An error
+    from `apply` or `load` stops the manager.
     """
 
     def apply(self, index: int, data: bytes) -> None:
@@ -19,7 +18,11 @@ class StateMachine(Protocol):
         ...
 
     def snapshot(self) -> Iterator[bytes]:
-        """Return the current state in chunks of at most about 1 MiB."""
+        """Return the current state in chunks of at most about 1 MiB.
+
+        The event loop reads them between other work, so each may take only a few milliseconds.
+        An empty chunk only ends such a step, and is not stored.
+        """
         ...
 
     def load(self, chunks: Iterable[bytes]) -> Callable[[int], None]:

@@ -145,7 +145,7 @@ class ReplicatedStore:
         Errors:  any from the change; ChangeTooLarge; NotDone (including NotLeader): the change was
                  not made; OutcomeUnknown: it may have been made, or may still be; Unavailable.
         """
-        batch = _Batch(iter((change,)))
+        batch = _Batch(iter((change,)), is_bulk=False)
         self._queue.add(batch)
         results: list[R] = await batch.future
         return results[0]
@@ -154,10 +154,10 @@ class ReplicatedStore:
         """Run many changes in order, in as few entries as possible; return their results.
 
         Each change is atomic, the batch is not: if one raises, the changes before it are committed,
-        the others are not made, and its error is raised here.
+        the others are not made, and its error is raised here. Later updates overtake it.
         Errors:  as `update`.
         """
-        batch = _Batch(iter(changes))
+        batch = _Batch(iter(changes), is_bulk=True)
         self._queue.add(batch)
         return await batch.future
 
@@ -233,7 +233,7 @@ class ReplicatedStore:
         return apply(self._state, command, index, self._reader)
 
     def snapshot(self) -> Iterator[bytes]:
-        """Return the current state in chunks, which another thread may read."""
+        """Return the current state in chunks, some of them empty. Another thread may read them."""
         return encode_snapshot(self._state)
 
     def load(self, chunks: Iterable[bytes]) -> Callable[[int], None]:
@@ -242,9 +242,12 @@ class ReplicatedStore:
         Installing it makes all watchers resync.
         Errors:  UnreadableState, which leaves the state unchanged.
         """
+        # The loaded objects have no cycles, and scanning them would pause every thread.
+        gc.collect(1)
         gc.disable()
         try:
             state = decode_snapshot(chunks, FieldReader())
+            gc.freeze()
         finally:
             gc.enable()
         return partial(self._install, state)
@@ -253,8 +256,6 @@ class ReplicatedStore:
         assert state.version <= index, "a snapshot cannot be newer than its index"
         self._state = state
         self._watchers.restart(state.version)
-        gc.collect(1)
-        gc.freeze()  # as startup/gc_tuning.py does after ordinary changes
 
 
 class StoreWatch:
@@ -307,7 +308,8 @@ class StoreWatch:
 class _Batch:
     """The changes of one `update` or `batch` call, their progress, and the caller's future."""
 
-    def __init__(self, changes: Iterator[Change[Any]]) -> None:
+    def __init__(self, changes: Iterator[Change[Any]], *, is_bulk: bool) -> None:
+        self.is_bulk = is_bulk
         self.future: asyncio.Future[list[Any]] = asyncio.get_running_loop().create_future()
         self._changes = changes
         self._pending_changes: deque[Change[Any]] = deque()
@@ -380,50 +382,60 @@ def _failing_change(error: Exception) -> Change[Any]:
 
 
 class _BatchQueue:
-    """The FIFO queue of batches. A batch that does not fit into one entry is requeued."""
+    """The waiting batches. An entry takes single updates first, and then bulk batches in turn.
+
+    A client's write thus waits for one entry, however much work the loops have queued. Each entry
+    takes at least one bulk change, so that clients cannot starve the loops.
+    """
 
     def __init__(self) -> None:
-        self._waiting: deque[_Batch] = deque()
+        self._updates: deque[_Batch] = deque()
+        self._bulk: deque[_Batch] = deque()
         self._wakeup = asyncio.Event()
         self._is_closed = False
+
+    def __len__(self) -> int:
+        return len(self._updates) + len(self._bulk)
 
     def add(self, batch: _Batch) -> None:
         if self._is_closed:
             raise _Stopped
-        if len(self._waiting) >= MAX_QUEUED_BATCHES:
+        if len(self) >= MAX_QUEUED_BATCHES:
             raise TooManyWaiting
-        self._waiting.append(batch)
-        self._wakeup.set()
+        self.requeue([batch])
 
     async def wait(self) -> None:
         await self._wakeup.wait()
 
     def fill_entry(self, builder: EntryBuilder) -> list[_Batch]:
         """Run waiting changes until the entry is full; return the batches in it."""
-        batches = []
-        while self._waiting and not builder.is_full:
-            batch = self._waiting.popleft()
-            if batch.future.done():
-                continue
-            batches.append(batch)
-            try:
-                while batch.run_next(builder):
-                    if builder.is_full:
-                        break
-            except EntryFull:
-                break
-        if not self._waiting:
+        batches: list[_Batch] = []
+        for waiting in (self._updates, self._bulk):
+            while waiting:
+                batch = waiting.popleft()
+                if batch.future.done():
+                    continue
+                batches.append(batch)
+                try:
+                    while batch.run_next(builder) and not builder.is_full:
+                        pass
+                except EntryFull:
+                    break
+                if builder.is_full:
+                    break
+        if not self:
             self._wakeup.clear()
         return batches
 
     def requeue(self, batches: list[_Batch]) -> None:
-        """Move unfinished batches to the end of the queue."""
-        self._waiting.extend(batches)
-        if self._waiting:
+        """Move unfinished batches to the end of their queue."""
+        for batch in batches:
+            (self._bulk if batch.is_bulk else self._updates).append(batch)
             self._wakeup.set()
 
     def close(self) -> None:
         self._is_closed = True
-        for batch in self._waiting:
-            batch.fail(_Stopped())
-        self._waiting.clear()
+        for waiting in (self._updates, self._bulk):
+            for batch in waiting:
+                batch.fail(_Stopped())
+            waiting.clear()

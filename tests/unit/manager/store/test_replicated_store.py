@@ -273,6 +273,22 @@ async def test_update_does_not_wait_for_a_large_batch() -> None:
     await harness.stop()
 
 
+async def test_updates_overtake_waiting_batches_but_do_not_starve_them() -> None:
+    harness = StoreHarness(EntryLimits(max_objects=2))
+    harness.log.hold()
+    calls = [asyncio.create_task(harness.store.update(create("first")))]
+    await harness.log.arrived.wait()
+    calls += [asyncio.create_task(harness.store.batch(map(create, ids))) for ids in ("ab", "cd")]
+    calls += [asyncio.create_task(harness.store.update(create(name))) for name in "xyz"]
+    await asyncio.sleep(0)
+    harness.log.release()
+    await asyncio.gather(*calls)
+    await harness.stop()
+
+    second_entry = [s.id for s in harness.store.view().services if s.meta.version_index == 2]
+    assert second_entry == ["a", "x", "y"]
+
+
 async def test_time_never_falls_behind_a_committed_timestamp(harness: StoreHarness) -> None:
     """The previous leader's clock was ahead: deadlines based on it would otherwise be late."""
     await harness.store.update(create("a"))

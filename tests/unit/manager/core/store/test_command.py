@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState
+from api.types.tasks import TaskState, TaskStatus
 from manager.core.store.apply import apply
 from manager.core.store.codec import FieldReader
 from manager.core.store.command import Action, decode_command
@@ -78,6 +78,17 @@ def test_equal_specs_are_written_once_and_kept_once() -> None:
     tasks = apply_entry(empty_state(), data, 1).state.tables["task"].objects
     assert 1 == data.count(b"busybox")
     assert 1 == len({id(stored.spec) for stored in tasks.values()})
+
+
+def test_tasks_of_one_command_share_their_metadata_and_equal_statuses() -> None:
+    state = state_after(
+        *(
+            lambda tx, i=i: tx.tasks.create(replace(task(i, WEB), status=TaskStatus(Message="a")))
+            for i in "abc"
+        )
+    )
+
+    assert len({(id(t.meta), id(t.status)) for t in state.tables["task"].all()}) == 1
 
 
 def test_command_based_on_a_stale_state_is_void() -> None:

@@ -58,6 +58,17 @@ def test_frames_are_small_and_objects_still_share_their_specs() -> None:
     assert 1 == len({id(stored.spec) for stored in loaded.tables["task"].objects.values()})
 
 
+def test_tasks_of_many_services_do_not_repeat_their_specs_in_every_chunk() -> None:
+    def create(tx: Transaction) -> None:
+        for number in range(4 * CHUNK_OBJECTS):
+            owner = service(f"s{number % 50}", "any", (f"secret{number % 50}",))
+            tx.tasks.create(task(f"t{number:04}", owner))
+
+    data = b"".join(encode_snapshot(state_after(create)))
+
+    assert data.count(b"busybox") <= 50 + 3
+
+
 def _cut(data: bytes) -> Iterator[bytes]:
     yield data[: len(data) // 2]
     yield data[: len(data) - 1]
@@ -76,6 +87,7 @@ def test_truncated_or_reordered_snapshot_is_rejected() -> None:
         b"".join([*frames[:2], *frames[3:]]),
         b"".join([*frames[:2], *frames[1:]]),
         b"".join([*frames, frames[-1]]),
+        b"".join([*frames[:4], frames[3], *frames[5:]]),
     ):
         with pytest.raises(UnreadableState):
             decode_snapshot([damaged], FieldReader())
