@@ -62,6 +62,8 @@ def run(initial_config: DaemonConfig, read_config: ConfigReader) -> None:
     _set_up_logs(initial_config)
     faulthandler.enable()  # a crash in C code would otherwise leave no trace
     os.environ.update(initial_config.proxies)  # read by requests to registries and by `docker info`
+    # Otherwise gRPC runs its fork handlers for every child process that the daemon starts.
+    os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
     limit_malloc_arenas()
     leave_root_cgroup()
@@ -129,7 +131,6 @@ async def _serve(
     if not swarm.membership.status.in_swarm:  # an operator may have removed the swarm's directory
         await engine.containers.trust.set_swarm_policy(b"")
         await swarm.access.set_enabled(is_enabled=False)
-    app.prepare()
     headers = build_default_headers(installed_version())
     server = ApiServer(app, listeners, headers, swarm_wiring.create_shortcut(swarm, live_settings))
     metrics_server = swarm_wiring.create_metrics_server(

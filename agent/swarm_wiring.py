@@ -2,14 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
-import importlib
-import os
 from dataclasses import dataclass, replace
 from pathlib import Path
-from types import ModuleType
-
-from fastapi import FastAPI
 
 from agent.access.replica import AccessReplica
 from agent.adapters.interfaces import find_source_address, list_interfaces
@@ -21,10 +15,6 @@ from agent.core.addresses import HostInterfaces
 from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import get_manager_unavailable_error
-from agent.routes import audit as audit_routes
-from agent.routes import networks as network_routes
-from agent.routes import openapi as openapi_routes
-from agent.routes import swarm as swarm_routes
 from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
 from agent.routes.metrics import NodeMetricsApp
 from agent.routes.task_proxy import TaskProxy
@@ -35,18 +25,34 @@ from agent.swarm.networks import NodeNetworksEnv
 from agent.swarm.node import SwarmNode
 from api.access.control import AccessControl
 from api.audit.recorder import DIRECTORY_NAME
-from api.http import auth_routes
-from api.http.app import Api
+from api.http.app import Api, LazyRoutes
 from api.http.listeners import Listener, ListenerAccess, listen
 from api.http.server import ApiServer
 from api.types.nodes import NodeDescription
-from engine.images.distribution import inspect_distribution
 from engine.ports.cluster import NoCluster
 from engine.settings import LiveSettings
 from engine.system.info import info
 from engine.wiring import Engine
 from process.clock import SystemClock
+from process.lazy_imports import lazy_imports, load
 from registry.credentials import parse_credentials
+
+with lazy_imports():
+    from agent import node_wiring
+    from agent.routes import audit as audit_routes
+    from agent.routes import networks as network_routes
+    from agent.routes import openapi as openapi_routes
+    from agent.routes import swarm as swarm_routes
+    from api.http import auth_routes
+    from engine.images import distribution
+
+LAZY_ROUTES: LazyRoutes = {
+    audit_routes: ("/skep/audit",),
+    auth_routes: ("/access/*",),
+    network_routes: ("/networks*", "/skep/networks/*"),
+    openapi_routes: ("/openapi.json",),
+    swarm_routes: ("/swarm/*", "/cluster/restore"),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,8 +99,8 @@ def create_shortcut(swarm: SwarmWiring, settings: LiveSettings) -> ManagerShortc
     )
 
 
-def install_networks(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> None:
-    """Add the network routes. Call this first, so that they take precedence over the engine's."""
+def install_networks(swarm: SwarmWiring, app: Api, engine: Engine) -> None:
+    """Give the network routes their environment."""
     networks = engine.containers.networks
     app.state.node_networks = NodeNetworksEnv(
         networks,
@@ -103,7 +109,6 @@ def install_networks(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> None:
         swarm.membership.wait_for_status,
         swarm.manager,
     )
-    app.include_router(network_routes.router)
 
 
 def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
@@ -130,8 +135,8 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         return build_node_description(await info(system), system.version, privileges)
 
     async def new_node(state: SavedNodeState) -> SwarmNode:
-        node_wiring = await asyncio.to_thread(_import_node_wiring)
-        node: SwarmNode = node_wiring.new_node(
+        await load(node_wiring)
+        return node_wiring.new_node(
             state,
             file=file,
             launcher=launcher,
@@ -142,16 +147,16 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
             app=app,
             access=swarm.access,
         )
-        return node
 
     async def find_digest(image: str, auth: str) -> str:
-        inspection = await inspect_distribution(
+        await load(distribution)
+        inspection = await distribution.inspect_distribution(
             engine.containers.images, image, parse_credentials(auth)
         )
         return inspection.descriptor.digest
 
     async def remove_tasks(node_id: str) -> None:
-        node_wiring = await asyncio.to_thread(_import_node_wiring)
+        await load(node_wiring)
         await node_wiring.remove_tasks(engine, node_id)
         await swarm.access.set_enabled(is_enabled=False)
 
@@ -174,10 +179,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         find_digest,
         lambda: swarm.access.get_policy() is not None,
     )
-    app.include_router(swarm_routes.router)
-    app.include_router(auth_routes.router)
-    app.include_router(audit_routes.router)
-    app.include_router(openapi_routes.router)
+    app.include_lazily(LAZY_ROUTES)
     app.add_forwarder(lambda inner: ManagerProxy(inner, proxy_env))
     app.add_forwarder(lambda inner: TaskProxy(inner, proxy_env, engine.containers))
     return env
@@ -199,10 +201,3 @@ def create_metrics_server(
     data_root = swarm.config.settings.data_root
     app = NodeMetricsApp(data_root, engine.system.counts, swarm.membership, swarm.manager, access)
     return ApiServer(app, listeners, [])
-
-
-def _import_node_wiring() -> ModuleType:
-    """Import and return the module with a node's adapters; the first import takes 0.25 s."""
-    # Otherwise gRPC runs its fork handlers for every child process that the daemon starts.
-    os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
-    return importlib.import_module("agent.node_wiring")

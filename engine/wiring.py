@@ -8,8 +8,8 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 
 import structlog
-from fastapi import FastAPI
 
+from api.http.app import Api, LazyRoutes
 from engine.adapters.database import open_records
 from engine.adapters.host import LinuxHost
 from engine.adapters.images.blobs import FileBlobStore
@@ -67,23 +67,8 @@ from engine.ports.cluster import ClusterProvider, NoCluster
 from engine.ports.gateway import NodeGateway
 from engine.ports.host import HostInfo
 from engine.ports.records import Records
-from engine.routes import (
-    build,
-    buildkit,
-    containers,
-    containers_files,
-    containers_io,
-    containers_stats,
-    images,
-    networks,
-    registry,
-    system,
-    unsupported,
-    volumes,
-)
-from engine.routes import (
-    exec as execs,
-)
+from engine.routes import containers, containers_io, system
+from engine.routes import exec as execs
 from engine.settings import LiveSettings, container_root_ids
 from engine.system.env import SystemEnv
 from engine.trust.enforcer import TrustEnforcer
@@ -92,27 +77,46 @@ from engine.volumes.env import VolumesEnv
 from engine.volumes.restore import restore as restore_volumes
 from engine.volumes.store import VolumeStore
 from process.clock import Clock, SystemClock
+from process.lazy_imports import lazy_imports
 from process.version import installed_version
 from registry.core.manifest import OciPlatform
 from registry.lazy import LazyRegistry
 
+with lazy_imports():
+    from engine.gateway import gateway
+    from engine.gateway.haproxy import proxy
+    from engine.routes import (
+        build,
+        buildkit,
+        containers_files,
+        containers_stats,
+        images,
+        networks,
+        registry,
+        unsupported,
+        volumes,
+    )
+
 log = structlog.get_logger(__name__)
 
-_ROUTES = (
-    build,
-    buildkit,
-    containers,
-    containers_files,
-    containers_io,
-    containers_stats,
-    execs,
-    images,
-    unsupported,
-    networks,
-    registry,
-    system,
-    volumes,
-)
+# The routes of `docker run` and `docker exec` are ready at once.
+ROUTES = (containers, containers_io, execs, system)
+LAZY_ROUTES: LazyRoutes = {
+    build: ("/build*",),
+    buildkit: ("/grpc", "/session"),
+    containers_files: (
+        "/containers/*/archive",
+        "/containers/*/export",
+        "/containers/*/changes",
+        "/commit",
+    ),
+    containers_stats: ("/containers/*/stats", "/containers/*/update"),
+    images: ("/images/*",),
+    networks: ("/networks/*/connect", "/networks/*/disconnect"),
+    registry: ("/auth", "/distribution/*"),
+    unsupported: ("/plugins*", "/images/*/attestations"),
+    volumes: ("/volumes*",),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +131,7 @@ class Engine:
     records: Records
     resources: AsyncExitStack
 
-    def install(self, app: FastAPI) -> None:
+    def install(self, app: Api) -> None:
         """Serve the engine's routes on the application."""
         app.state.containers_env = self.containers
         app.state.images_env = self.containers.images
@@ -135,8 +139,9 @@ class Engine:
         app.state.build_env = self.build
         app.state.build_server = self.build_server
         app.state.system_env = self.system
-        for routes in _ROUTES:
+        for routes in ROUTES:
             app.include_router(routes.router)
+        app.include_lazily(LAZY_ROUTES)
 
     async def stop(self) -> None:
         """Stop all background work; containers keep running if live-restore is on."""
@@ -321,13 +326,10 @@ def _create_overlay_env(
 
 
 def _create_gateway(env: OverlayEnv) -> NodeGateway:
-    """Return the HTTP gateway. Its modules are imported here, since most nodes have none."""
-    from engine.gateway.gateway import Gateway  # noqa: PLC0415
-    from engine.gateway.haproxy.proxy import HaProxy  # noqa: PLC0415
-
+    """Return the HTTP gateway. Call this in a thread, since it imports the gateway's modules."""
     clock, settings = SystemClock(), env.networks.settings.current
-    proxy = HaProxy(settings.exec_root / "gateway", clock, settings.monitor_cgroup)
-    return Gateway(env, proxy, clock)
+    haproxy = proxy.HaProxy(settings.exec_root / "gateway", clock, settings.monitor_cgroup)
+    return gateway.Gateway(env, haproxy, clock)
 
 
 def _create_containers_env(

@@ -7,8 +7,9 @@ import sys
 import msgspec
 
 from api.http.openapi_document import build_document
-from manager.wiring import ROUTES
+from manager.wiring import LAZY_ROUTES, ROUTES
 
 if __name__ == "__main__":
-    document = build_document([route for module in ROUTES for route in module.router.routes])
+    modules = (*ROUTES, *LAZY_ROUTES)
+    document = build_document([route for module in modules for route in module.router.routes])
     sys.stdout.buffer.write(msgspec.json.encode(document))

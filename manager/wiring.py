@@ -1,8 +1,4 @@
-"""The manager's wiring: chooses the adapters and connects the components.
-
-Importing this module imports everything that a manager loads at startup. `skep upgrade` relies on
-that to check a new release.
-"""
+"""The manager's wiring: chooses the adapters and connects the components."""
 
 from __future__ import annotations
 
@@ -18,7 +14,7 @@ import grpc.aio
 from api.access.control import AccessControl
 from api.addresses import local_address
 from api.audit.recorder import DIRECTORY_NAME
-from api.http import auth_routes
+from api.http.app import LazyRoutes
 from manager.access.rpc import AccessService
 from manager.access.source import ManagerAccess
 from manager.adapters.backup_file import AesGcmBackupCodec
@@ -46,34 +42,7 @@ from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
 from manager.ports.issuer import Issuer
-from manager.routes import access as access_routes
-from manager.routes import (
-    audit,
-    autoscalers,
-    claims,
-    cluster,
-    events,
-    gateway,
-    health,
-    identity,
-    logins,
-    logs,
-    networks,
-    nodes,
-    openapi,
-    overview,
-    providers,
-    rollouts,
-    secret_versions,
-    secrets_and_configs,
-    services,
-    stacks,
-    stats,
-    swarm,
-    tasks,
-    traefik,
-    trust,
-)
+from manager.routes import cluster, networks, nodes, services, swarm, tasks
 from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_forwarded
 from manager.rpc.ca import CAService
@@ -99,41 +68,63 @@ from manager.tunnel.rpc import TunnelService, order_dial
 from manager.tunnel.tunnels import Tunnels
 from pki.channels import Credentials
 from process.clock import Clock, SystemClock
+from process.lazy_imports import lazy_imports
 from process.malloc import limit_malloc_arenas
 from registry import config_file
 
 if TYPE_CHECKING:
     from manager.unlock.auto_unlock import AutoUnlock, UnlockKeyCipher
 
-ROUTES = (
-    access_routes,
-    auth_routes,
-    audit,
-    autoscalers,
-    claims,
-    cluster,
-    events,
-    secret_versions,
-    secrets_and_configs,
-    gateway,
-    health,
-    identity,
-    logins,
-    logs,
-    networks,
-    nodes,
-    providers,
-    openapi,
-    overview,
-    traefik,
-    rollouts,
-    services,
-    stacks,
-    stats,
-    swarm,
-    tasks,
-    trust,
-)
+with lazy_imports():
+    from api.http import auth_routes
+    from manager.routes import access as access_routes
+    from manager.routes import (
+        audit,
+        autoscalers,
+        claims,
+        events,
+        gateway,
+        health,
+        identity,
+        logins,
+        logs,
+        openapi,
+        overview,
+        providers,
+        rollouts,
+        secret_versions,
+        secrets_and_configs,
+        stacks,
+        stats,
+        traefik,
+        trust,
+    )
+
+# These routes are ready at once, so an upgrade that has replaced the files can still use them.
+ROUTES = (cluster, networks, nodes, services, swarm, tasks)
+LAZY_ROUTES: LazyRoutes = {
+    access_routes: ("/cluster/access", "/cluster/access/scopes", "/cluster/access/grants*"),
+    audit: ("/cluster/audit", "/skep/audit"),
+    auth_routes: ("/access/*",),
+    autoscalers: ("/cluster/autoscalers", "/services/*/autoscaler"),
+    claims: ("/cluster/claims*",),
+    events: ("/cluster/event-stream",),
+    gateway: ("/cluster/gateway",),
+    health: ("/health/*", "/metrics"),
+    identity: ("/cluster/identity/*", "/.well-known/*"),
+    logins: ("/cluster/access/*",),
+    logs: ("/*/logs",),
+    openapi: ("/openapi.json",),
+    overview: ("/cluster/overview",),
+    providers: ("/cluster/access/login/*",),
+    rollouts: ("/cluster/rollouts", "/services/*/rollout*"),
+    secret_versions: ("/secrets/*/*", "/configs/*/*", "/cluster/*/usage"),
+    secrets_and_configs: ("/secrets*", "/configs*"),
+    stacks: ("/stacks*",),
+    stats: ("/cluster/stats/*",),
+    traefik: ("/cluster/traefik",),
+    trust: ("/cluster/trust*",),
+}
 
 
 async def run(
@@ -356,7 +347,7 @@ def _create_app(
     )
     for routes in ROUTES:
         app.include_router(routes.router)
-    app.prepare()
+    app.include_lazily(LAZY_ROUTES)
     return app
 
 

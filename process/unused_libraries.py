@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import sys
 
-# The extra `sigstore` installs both. structlog loads the first if it can, and FastAPI the second.
-_UNUSED = ("rich", "email_validator")
+_UNUSED = (
+    # The extra `sigstore` installs both. structlog loads the first if it can, FastAPI the second.
+    "rich",
+    "email_validator",
+    "pydantic.v1",  # FastAPI loads it only to reject its models
+)
 
 
 def block_unused_libraries() -> None:

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from fastapi import APIRouter, Request
+from starlette.requests import Request
 
 from agent.access.audit import NodeAudit
 from api.audit.recorder import SEARCH_PARAMETERS
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
 from api.http.query import Query
+from api.http.routing import Router
 from api.types.audit import AuditPage
 
-router = APIRouter()
+router = Router()
 
 _PARAMETERS = {**SEARCH_PARAMETERS, "manager": (bool, "Include the records of the node's manager.")}
 

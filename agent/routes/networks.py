@@ -7,9 +7,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Annotated
 
-from fastapi import APIRouter, Depends, Request
 from msgspec import UNSET
 from msgspec.structs import replace
+from starlette.requests import Request
 
 from agent.swarm.networks import (
     NodeNetworksEnv,
@@ -24,13 +24,14 @@ from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.openapi import describe
 from api.http.principals import delegate_record, get_annotations, get_principal, get_rights
 from api.http.query import Form, Query
+from api.http.routing import Depends, Router
 from api.types.networks import Network, NetworkCreateRequest
 from api.versions import get_api_version
 from engine.containers.in_use import networks_in_use
 from engine.overlay.doctor import diagnose
 from engine.routes.envs import Containers
 
-router = APIRouter()
+router = Router()
 
 _LISTS_CONTAINERS_BEFORE = 1, 28
 _ENABLE_IPV4_SINCE = 1, 48

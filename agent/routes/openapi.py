@@ -5,16 +5,17 @@ from __future__ import annotations
 import subprocess
 
 import msgspec
-from fastapi import APIRouter, Request
+from starlette.requests import Request
 
 from agent.own_program import build_command
 from api.errors import Internal
 from api.http.bodies import EncodedJsonResponse
 from api.http.openapi import Document, describe, serve_document
+from api.http.routing import Router
 
 _TIMEOUT_S = 60.0
 
-router = APIRouter()
+router = Router()
 
 
 @router.get("/openapi.json", openapi_extra=describe(Document))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated
 
 import structlog
-from fastapi import APIRouter, Depends, Request
+from starlette.requests import Request
 
 from agent.swarm.env import SwarmEnv
 from agent.swarm.init import init
@@ -16,13 +16,14 @@ from agent.swarm.unlock import unlock
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.openapi import describe
 from api.http.query import Query
+from api.http.routing import Depends, Router
 from api.newer_fields import without_newer_fields
 from api.types.swarm import SwarmInitRequest, SwarmJoinRequest, SwarmUnlockRequest
 from api.versions import get_api_version
 
 log = structlog.get_logger(__name__)
 
-router = APIRouter()
+router = Router()
 
 _INIT_FIELDS_SINCE = {"DefaultAddrPool": (1, 39), "SubnetSize": (1, 39), "DataPathPort": (1, 40)}
 

@@ -49,6 +49,11 @@ def get_prefix(path: str) -> str:
     return path[1:].partition("/")[0]
 
 
+def list_parameters(path: str) -> list[str]:
+    """Return the names of a route's path parameters."""
+    return [parameter[1] for parameter in _PARAMETER.finditer(path)]
+
+
 def _compile(path: str) -> re.Pattern[str]:
     def to_group(parameter: re.Match[str]) -> str:
         return f"(?P<{parameter[1]}>{'.*' if parameter[2] == 'path' else '[^/]+'})"

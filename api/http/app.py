@@ -1,4 +1,4 @@
-"""The FastAPI application: versioned paths, Docker's error bodies, cross-origin protection."""
+"""The ASGI application: versioned paths, Docker's error bodies, cross-origin protection."""
 
 from __future__ import annotations
 
@@ -6,28 +6,28 @@ import asyncio
 import ipaddress
 import re
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
+from fnmatch import fnmatchcase
 from http import HTTPStatus
 from urllib.parse import quote
 
 import msgspec
 import structlog
-from fastapi import FastAPI
-from fastapi.exceptions import RequestValidationError
-from fastapi.middleware.asyncexitstack import AsyncExitStackMiddleware
-from fastapi.routing import iter_route_contexts
+from starlette.datastructures import State
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from api.access.control import ALLOW_ALL, AccessControl, PageNotFound
-from api.errors import Forbidden, InvalidArgument, SkepError, TooManyFailures
+from api.errors import Forbidden, SkepError, TooManyFailures, Unavailable
 from api.http.access_middleware import AccessMiddleware
 from api.http.authentication import AuthenticationGate
 from api.http.bodies import BufferedResponse, EmptyResponse
 from api.http.dispatch import Dispatcher
 from api.http.hijack import get_connection
+from api.http.routing import AnyRouter, RouteModule, RouteSpec
 from api.versions import CURRENT, format_version, split_version
+from process.lazy_imports import InstallationChanged, load
 
 log = structlog.get_logger(__name__)
 
@@ -36,18 +36,60 @@ _DOT_SEGMENT = re.compile(r"/\.(?=/|\Z)")
 _STATUSES_WITHOUT_BODY = frozenset({204, 304})
 
 
-class Api(FastAPI):
-    """A FastAPI application with Docker's error format, API versioning and request limits.
+LazyRoutes = Mapping[RouteModule, Sequence[str]]
+"""Lazy modules, each with the glob patterns of its routes' paths."""
 
-    Callers include the routers, and set their dependencies on `state` (`<feature>_env`). A single
-    middleware replaces FastAPI's five, since each adds overhead to every request. `Dispatcher`
-    serves most routes without FastAPI's router.
+
+class Api:
+    """An application with Docker's error format, API versioning and request limits.
+
+    Callers include the routers, and set their dependencies on `state` (`<feature>_env`).
     """
 
     def __init__(self, access: AccessControl = ALLOW_ALL) -> None:
-        super().__init__(openapi_url=None, redirect_slashes=False)
         self.access = access
+        self.state = State()
+        self.routes: list[RouteSpec] = []
+        self._lazy_routes: dict[RouteModule, Sequence[str]] = {}
+        self._dispatcher = Dispatcher(self._load_and_serve)
         self._forwarders: list[Callable[[ASGIApp], ASGIApp]] = []
+        self._middleware_stack: ASGIApp | None = None
+
+    def include_router(self, router: AnyRouter) -> None:
+        """Add routes. Of two equal routes, the first wins."""
+        self.routes += router.routes
+        for route in router.routes:
+            if not self._dispatcher.add(route):
+                self.add_complex_route(route)
+
+    def include_lazily(self, modules: LazyRoutes) -> None:
+        """Add the routes of each module at the first request for a path that matches a pattern.
+
+        Only requests that no route serves load a module, so its routes must not overlap others.
+        """
+        self._lazy_routes |= modules
+
+    async def load_routes(self, path: str | None = None) -> bool:
+        """Add the lazy routes for a path, or all of them; return whether there were any."""
+        modules = [
+            module
+            for module, patterns in self._lazy_routes.items()
+            if path is None or any(fnmatchcase(path, pattern) for pattern in patterns)
+        ]
+        for module in modules:
+            await load(module)
+            if self._lazy_routes.pop(module, None):  # unless another request has added them
+                self.include_router(module.router)
+        return bool(modules)
+
+    def add_complex_route(self, route: RouteSpec) -> None:
+        """Add a route that `Dispatcher` cannot serve. Only `FastApiApp` supports them."""
+        raise TypeError(f"the route {route.path} needs FastAPI: see api/http/dispatch.py")
+
+    async def serve_unmatched(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve a request for which `Dispatcher` has no route."""
+        del scope, receive, send
+        raise PageNotFound
 
     def add_forwarder(self, wrap: Callable[[ASGIApp], ASGIApp]) -> None:
         """Add a middleware that may send requests to another process. The last one runs first.
@@ -56,10 +98,16 @@ class Api(FastAPI):
         """
         self._forwarders.append(wrap)
 
-    def build_middleware_stack(self) -> ASGIApp:
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request."""
+        if self._middleware_stack is None:
+            self._middleware_stack = self._build_middleware_stack()
+        scope["app"] = self
+        await self._middleware_stack(scope, receive, send)
+
+    def _build_middleware_stack(self) -> ASGIApp:
         """Return the routes behind `ApiMiddleware`, the forwarders and the access check."""
-        router = AsyncExitStackMiddleware(self.router)
-        app: ASGIApp = Dispatcher(iter_route_contexts(self.routes), router)
+        app: ASGIApp = self._dispatcher
         if self.access is not ALLOW_ALL:
             app = AccessMiddleware(app, self.access)
         for wrap in self._forwarders:
@@ -68,19 +116,9 @@ class Api(FastAPI):
             app = AuthenticationGate(app, self.access)
         return ApiMiddleware(app)
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve one request."""
-        scope["app"] = self
-        await self.prepare()(scope, receive, send)
-
-    def prepare(self) -> ASGIApp:
-        """Build the routing table on first use, and return the middleware stack.
-
-        This takes 50 ms, so do it before the first request.
-        """
-        if self.middleware_stack is None:
-            self.middleware_stack = self.build_middleware_stack()
-        return self.middleware_stack
+    async def _load_and_serve(self, scope: Scope, receive: Receive, send: Send) -> None:
+        has_new_routes = await self.load_routes(scope["path"])
+        await (self._dispatcher if has_new_routes else self.serve_unmatched)(scope, receive, send)
 
 
 def build_default_headers(version: str) -> list[tuple[bytes, bytes]]:
@@ -204,15 +242,10 @@ def _to_skep_error(error: Exception) -> SkepError:
             return PageNotFound()
         case HTTPException():
             return _FrameworkError(error.status_code, str(error.detail))
-        case RequestValidationError():
-            return InvalidArgument(_first_validation_error(error))
+        case InstallationChanged():
+            return Unavailable(str(error))
         case _:
             return SkepError(f"internal error: {type(error).__name__}: {error}")
-
-
-def _first_validation_error(error: RequestValidationError) -> str:
-    first = error.errors()[0]
-    return f"invalid {'.'.join(map(str, first['loc']))}: {first['msg']}"
 
 
 async def _send_error(send: Send, error: SkepError) -> None:

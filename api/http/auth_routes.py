@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import time
 
-from fastapi import APIRouter, Request
+from starlette.requests import Request
 
 from api.http.bodies import JsonResponse
 from api.http.enforcer import PolicyEnforcer
 from api.http.openapi import describe
 from api.http.principals import get_principal, get_rights
 from api.http.query import Query
+from api.http.routing import Router
 from api.types.access_status import AccessDecision, WhoAmI
 
-router = APIRouter()
+router = Router()
 
 _QUESTION_QUERY = {
     "verb": (str, "The verb of the right."),

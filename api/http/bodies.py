@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import json
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -11,8 +12,6 @@ from functools import cache
 from typing import Any, TypeVar
 
 import msgspec
-from fastapi import Depends
-from fastapi.dependencies.models import Dependant
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
@@ -21,6 +20,7 @@ from api.errors import InvalidArgument, SkepError
 from api.go_json import build_normalizer
 from api.http.hijack import get_connection
 from api.http.principals import get_annotations
+from api.http.routing import Dependency, Depends, Endpoint, find_dependency
 from api.json_errors import describe_json_error
 from api.json_keys import KeyScanner, check_value_count
 from process.tasks import race
@@ -47,7 +47,7 @@ class BodyTooLarge(SkepError):
         super().__init__(f"request body too large: the limit is {limit_bytes} bytes")
 
 
-def body(kind: type[Any], *, optional: bool = False) -> Any:
+def body(kind: type[Any], *, optional: bool = False) -> Depends:
     """Return the dependency that decodes a request's JSON body into `kind`, a Struct.
 
     Null means absent, and field names ignore case; conflicting duplicate keys fail. An optional
@@ -55,6 +55,11 @@ def body(kind: type[Any], *, optional: bool = False) -> Any:
     Use:     `Annotated[ContainerCreateRequest, body(ContainerCreateRequest)]`.
     Errors:  InvalidArgument with the field's path; BodyTooLarge.
     """
+    return Depends(build_body_reader(kind, optional=optional))
+
+
+def build_body_reader(kind: type[Any], *, optional: bool) -> Dependency:
+    """Return the function behind `body`."""
     decode = build_json_decoder(kind)
 
     async def read(request: Request) -> Any:
@@ -72,12 +77,12 @@ def body(kind: type[Any], *, optional: bool = False) -> Any:
         return value
 
     _JSON_BODIES[read] = kind, optional
-    return Depends(read)
+    return read
 
 
-def find_json_body(route: Dependant) -> tuple[type[Any], bool] | None:
+def find_json_body(endpoint: Endpoint) -> tuple[type[Any], bool] | None:
     """Return the type of a route's `body` and whether it is optional; None if it has none."""
-    calls = (dependency.call for dependency in route.dependencies)
+    calls = map(find_dependency, inspect.signature(endpoint, eval_str=True).parameters.values())
     return next((_JSON_BODIES[call] for call in calls if call in _JSON_BODIES), None)
 
 

@@ -2,27 +2,23 @@
 
 For each request, FastAPI tries the route patterns in turn and runs its general dependency solver.
 This module looks routes up in a `RouteIndex`, and calls only the dependencies that a route
-declares. All other routes and requests fall back to FastAPI.
+declares. It serves the simple routes: coroutine functions that return a response, and take only the
+request, path parameters as strings, and dependencies of the request.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+import inspect
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from inspect import iscoroutinefunction
-from typing import Any, get_type_hints
+from typing import Any
 
-from fastapi.dependencies.models import Dependant
-from fastapi.routing import RouteContext
-from starlette.convertors import PathConvertor, StringConvertor
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import compile_path
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from api.access.route_index import RouteIndex, get_prefix
-
-DependencyResolver = Callable[[Request], Awaitable[Any]]
+from api.access.route_index import RouteIndex, get_prefix, list_parameters
+from api.http.routing import Dependency, RouteSpec, find_dependency
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +27,7 @@ class Route:
 
     endpoint: Callable[..., Awaitable[Response]]
     request_param_name: str | None
-    resolvers: tuple[tuple[str, DependencyResolver], ...]
+    resolvers: tuple[tuple[str, Dependency], ...]
 
     async def serve(
         self, arguments: dict[str, Any], scope: Scope, receive: Receive, send: Send
@@ -49,15 +45,18 @@ class Route:
 class Dispatcher:
     """An ASGI application that serves simple routes from a table, and the rest by `fallback`."""
 
-    def __init__(self, contexts: Iterable[RouteContext], fallback: ASGIApp) -> None:
+    def __init__(self, fallback: ASGIApp) -> None:
         self._fallback = fallback
         self._routes = RouteIndex[Route]()
-        for context in contexts:
-            route = _to_simple_route(context)
-            if route is None or context.path is None or "{" in get_prefix(context.path):
-                continue
-            for method in context.methods or ():
-                self._routes.add(method, context.path, route)
+
+    def add(self, spec: RouteSpec) -> bool:
+        """Add a route if it is simple; return whether it is."""
+        route = _to_simple_route(spec)
+        if route is None:
+            return False
+        for method in spec.methods:
+            self._routes.add(method, spec.path, route)
+        return True
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -70,67 +69,35 @@ class Dispatcher:
         await route.serve(dict(arguments), scope, receive, send)
 
 
-def _to_simple_route(context: RouteContext) -> Route | None:
-    """Return the route if it needs only path arguments and simple dependencies, else None."""
-    endpoint, path = context.endpoint, context.path
-    if endpoint is None or path is None or not _returns_response(endpoint):
+def _to_simple_route(spec: RouteSpec) -> Route | None:
+    signature = inspect.signature(spec.endpoint, eval_str=True)
+    if "{" in get_prefix(spec.path) or not _returns_response(spec.endpoint, signature):
         return None
-    _, _, convertors = compile_path(path)
-    if any(
-        type(convertor) not in {StringConvertor, PathConvertor} for convertor in convertors.values()
-    ):
+    request_param_name = None
+    resolvers: list[tuple[str, Dependency]] = []
+    string_names: set[str] = set()
+    for name, parameter in signature.parameters.items():
+        dependency = find_dependency(parameter)
+        if dependency is not None and _takes_only_request(dependency):
+            resolvers.append((name, dependency))
+        elif parameter.annotation is Request:
+            request_param_name = name
+        elif dependency is None and parameter.annotation is str:
+            string_names.add(name)
+        else:
+            return None
+    if string_names != set(list_parameters(spec.path)):
         return None
-    dependant: Dependant | None = getattr(context, "dependant", None)
-    if dependant is None:  # a plain Starlette route
-        return None if convertors else Route(endpoint, "request", ())
-    resolvers = [
-        (dependency.name or "", _to_resolver(dependency)) for dependency in dependant.dependencies
-    ]
-    supported = tuple((name, resolve) for name, resolve in resolvers if resolve is not None)
-    names = {
-        parameter.name
-        for parameter in dependant.path_params
-        if parameter.field_info.annotation is str
-    }
-    if (
-        not _has_only_supported_params(dependant)
-        or names != {*convertors}
-        or len(supported) < len(resolvers)
-    ):
-        return None
-    return Route(endpoint, dependant.request_param_name, supported)
+    return Route(spec.endpoint, request_param_name, tuple(resolvers))
 
 
-def _returns_response(endpoint: Callable[..., Any]) -> bool:
+def _returns_response(endpoint: Callable[..., Any], signature: inspect.Signature) -> bool:
     """Return whether an endpoint is a coroutine function that returns a response, not a value."""
-    if not iscoroutinefunction(endpoint):
-        return False
-    return_type = get_type_hints(endpoint).get("return")
-    return isinstance(return_type, type) and issubclass(return_type, Response)
+    result = signature.return_annotation
+    is_response = isinstance(result, type) and issubclass(result, Response)
+    return is_response and inspect.iscoroutinefunction(endpoint)
 
 
-def _to_resolver(dependant: Dependant) -> DependencyResolver | None:
-    """Return the dependency's coroutine function if its only parameter is the request."""
-    call = dependant.call
-    is_plain = not (dependant.dependencies or dependant.path_params)
-    if (
-        not (is_plain and _has_only_supported_params(dependant))
-        or dependant.request_param_name != "request"
-        or not iscoroutinefunction(call)
-    ):
-        return None
-    return call
-
-
-def _has_only_supported_params(dependant: Dependant) -> bool:
-    return not (
-        dependant.query_params
-        or dependant.header_params
-        or dependant.cookie_params
-        or dependant.body_params
-        or dependant.websocket_param_name
-        or dependant.http_connection_param_name
-        or dependant.response_param_name
-        or dependant.background_tasks_param_name
-        or dependant.security_scopes_param_name
-    )
+def _takes_only_request(dependency: Dependency) -> bool:
+    parameters = inspect.signature(dependency).parameters
+    return list(parameters) == ["request"] and inspect.iscoroutinefunction(dependency)

@@ -8,9 +8,13 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
-from fastapi import FastAPI
 
+from api.http.app import Api
 from api.http.bodies import EncodedJsonResponse
+from process.lazy_imports import lazy_imports
+
+with lazy_imports():
+    from api.http import openapi_document
 
 Document = dict[str, Any]
 
@@ -47,12 +51,13 @@ def describe(
 
 
 async def serve_document(
-    app: FastAPI, build_base: Callable[[], Document] | None = None
+    app: Api, build_base: Callable[[], Document] | None = None
 ) -> EncodedJsonResponse:
     """Return the application's document. The first request builds it, in a thread.
 
     build_base: returns the document of another process, to which this one adds its operations.
     """
+    await app.load_routes()
     build: asyncio.Future[bytes] | None = getattr(app.state, "openapi_build", None)
     if build is None or (build.done() and build.exception() is not None):
         build = asyncio.ensure_future(asyncio.to_thread(_encode_document, app, build_base))
@@ -61,10 +66,8 @@ async def serve_document(
     return EncodedJsonResponse(await asyncio.shield(build))
 
 
-def _encode_document(app: FastAPI, build_base: Callable[[], Document] | None) -> bytes:
-    from api.http.openapi_document import build_document  # noqa: PLC0415 - few processes need it
-
-    document = build_document(app.routes)
+def _encode_document(app: Api, build_base: Callable[[], Document] | None) -> bytes:
+    document = openapi_document.build_document(app.routes)
     if build_base is not None:
         base = build_base()
         for path, methods in base["paths"].items():

@@ -13,15 +13,15 @@ from typing import Any
 import msgspec
 from fastapi import APIRouter
 from fastapi.openapi.utils import get_openapi
-from fastapi.routing import RouteContext, iter_route_contexts
 from msgspec import Struct
 from starlette.responses import Response
-from starlette.routing import BaseRoute
 
 from api.access.operation import Operation
+from api.access.route_index import list_parameters
 from api.access.table import SKEP_OPERATIONS, find_operation
 from api.http.bodies import find_json_body
 from api.http.openapi import DESCRIPTION_KEY, Document, RouteDescription
+from api.http.routing import Endpoint, RouteSpec
 from process.version import installed_version
 
 _JSON = "application/json"
@@ -41,7 +41,7 @@ class ErrorBody(Struct):
 @dataclass(frozen=True, slots=True)
 class _DescribedRoute:
     operation: Operation
-    context: RouteContext
+    spec: RouteSpec
     description: RouteDescription
     request: Any
     is_request_optional: bool
@@ -52,7 +52,7 @@ class _DescribedRoute:
         return [self.request, self.description.response, *query_types]
 
 
-def build_document(routes: Sequence[BaseRoute]) -> Document:
+def build_document(routes: Sequence[RouteSpec]) -> Document:
     """Return the document of the routes that have a description and a row in `SKEP_OPERATIONS`."""
     described = list(_find_described_routes(routes))
     types = [ErrorBody, *(kind for route in described for kind in route.types)]
@@ -67,21 +67,20 @@ def build_document(routes: Sequence[BaseRoute]) -> Document:
     return {**document, "components": {"schemas": msgspec.to_builtins(components)}}
 
 
-def _find_described_routes(routes: Sequence[BaseRoute]) -> Iterator[_DescribedRoute]:
-    for context in iter_route_contexts(routes):
-        description = (getattr(context, "openapi_extra", None) or {}).get(DESCRIPTION_KEY)
+def _find_described_routes(routes: Sequence[RouteSpec]) -> Iterator[_DescribedRoute]:
+    for route in routes:
+        description = (route.openapi_extra or {}).get(DESCRIPTION_KEY)
         if description is None:
             continue
-        body = find_json_body(context.dependant) or (description.request, False)
-        for method in context.methods or ():
-            match = find_operation(method, context.path_format or "")
+        body = find_json_body(route.endpoint) or (description.request, False)
+        for method in route.methods:
+            match = find_operation(method, route.path)
             if match is not None and match[0] in SKEP_OPERATIONS:
-                yield _DescribedRoute(match[0], context, description, *body)
+                yield _DescribedRoute(match[0], route, description, *body)
 
 
 def _add_route(router: APIRouter, route: _DescribedRoute, schemas: dict[Any, Any]) -> None:
-    operation, description, endpoint = route.operation, route.description, route.context.endpoint
-    assert endpoint is not None
+    operation, description, endpoint = route.operation, route.description, route.spec.endpoint
     extra: dict[str, Any] = {
         "x-skep-action": operation.action,
         "parameters": [
@@ -97,8 +96,8 @@ def _add_route(router: APIRouter, route: _DescribedRoute, schemas: dict[Any, Any
     summary, _, details = (inspect.getdoc(endpoint) or "").partition("\n\n")
     summary = " ".join(summary.split())
     router.add_api_route(
-        route.context.path_format or "",
-        endpoint,
+        route.spec.path,
+        _create_path_stub(route.spec),
         methods=[operation.method],
         operation_id=operation.name,
         tags=[operation.resource],
@@ -115,6 +114,17 @@ def _add_route(router: APIRouter, route: _DescribedRoute, schemas: dict[Any, Any
         },
         openapi_extra=extra,
     )
+
+
+def _create_path_stub(route: RouteSpec) -> Endpoint:
+    """Return a function that takes only the route's path parameters, for FastAPI to describe."""
+
+    def stub() -> None: ...
+
+    parameters = inspect.signature(route.endpoint, eval_str=True).parameters
+    signature = inspect.Signature([parameters[name] for name in list_parameters(route.path)])
+    stub.__signature__ = signature  # type: ignore[attr-defined]  # `inspect` reads it
+    return stub
 
 
 def _describe_content(kind: Any, media_type: str, schemas: dict[Any, Any]) -> dict[str, Any]:

@@ -6,13 +6,14 @@ import re
 from collections.abc import Mapping
 from typing import Annotated
 
-from fastapi import Depends, Request
 from starlette.datastructures import QueryParams
+from starlette.requests import Request
 
 from api.errors import InvalidArgument
 from api.filters import Filters, parse_filters
 from api.http.bodies import read_body
 from api.http.principals import get_annotations
+from api.http.routing import Depends
 from api.versions import Version
 
 _LENIENT_FALSE = frozenset({"", "0", "no", "false", "none"})
@@ -110,7 +111,8 @@ class Arguments:
 _NO_ARGUMENTS = Arguments(QueryParams())
 
 
-async def _parse_query(request: Request) -> Arguments:
+async def parse_query(request: Request) -> Arguments:
+    """Return the parameters in a request's query string."""
     if not request.scope["query_string"]:
         return _NO_ARGUMENTS
     return Arguments(request.query_params)
@@ -119,7 +121,7 @@ async def _parse_query(request: Request) -> Arguments:
 async def _parse_query_and_form(request: Request) -> Arguments:
     media_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     if media_type != _FORM_TYPE:
-        return await _parse_query(request)
+        return await parse_query(request)
     form = await read_body(request, _FORM_LIMIT_BYTES)
     query = form + b"&" + request.scope["query_string"]
     if (known := get_annotations(request.scope)) is not None:
@@ -127,6 +129,6 @@ async def _parse_query_and_form(request: Request) -> Arguments:
     return Arguments(QueryParams(query))
 
 
-Query = Annotated[Arguments, Depends(_parse_query)]
+Query = Annotated[Arguments, Depends(parse_query)]
 # For POST routes without a JSON body: Go also reads arguments from a form body (`curl -d`).
 Form = Annotated[Arguments, Depends(_parse_query_and_form)]

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import structlog
-from fastapi import APIRouter, Request, Response
+from starlette.requests import Request
+from starlette.responses import Response
 
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, while_connected
 from api.http.query import Query
+from api.http.routing import Router
 from api.types.system import BuildPruneReport
 from engine.builder.cache.core.usage import sum_reclaimed_bytes
 from engine.builder.cache.prune import prune
@@ -24,7 +26,7 @@ from registry.core.auth import MalformedAuth, auths_from_header
 
 log = structlog.get_logger(__name__)
 
-router = APIRouter()
+router = Router()
 
 _UPLOAD_PREFIX = f"{ContextSource.UPLOAD_REQUEST.value}:"
 

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from functools import partial
 
-from fastapi import APIRouter, Request
+from starlette.requests import Request
 from starlette.responses import Response
 
 from api.errors import InvalidArgument
 from api.http.hijack import Duplex, UpgradeResponse, get_connection
 from api.http.principals import get_principal
+from api.http.routing import Router
 from engine.builder.buildkit.lazy_server import BuildPeer
 from engine.routes.buildx import track_buildkit_connection
 from engine.routes.envs import BuildKit, get_user, restrict_build_env
 
-router = APIRouter()
+router = Router()
 
 
 @router.post("/grpc")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from fastapi import Request
+from starlette.requests import Request
 
 from api.http.hijack import get_connection
 

@@ -6,13 +6,14 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Annotated
 
 import msgspec
-from fastapi import APIRouter, Request
 from msgspec.structs import replace
+from starlette.requests import Request
 from starlette.responses import Response
 
 from api.errors import InvalidArgument
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body, while_connected
 from api.http.query import Arguments, Form, Query
+from api.http.routing import Router
 from api.labels import LabelScope, check_labels
 from api.types.containers import (
     ContainerCreateRequest,
@@ -42,7 +43,7 @@ from engine.core.containers.create_versions import (
 from engine.routes.envs import Containers
 from engine.routes.guards import get_guard, get_stacks
 
-router = APIRouter()
+router = Router()
 
 _WAIT_CONDITION_SINCE = (1, 30)
 _SIGNAL_SINCE = (1, 42)
@@ -54,7 +55,7 @@ _EMPTY_BODY_BYTES = 7
 _USER_ALIASES_ONLY_SINCE = (1, 45)
 
 
-@router.get("/containers/json", response_model=None)
+@router.get("/containers/json")
 async def list_all(request: Request, query: Query, env: Containers) -> Response:
     """List containers. Returns 400 for invalid filters."""
     rows: list[ContainerSummary] = await list_containers(
@@ -71,7 +72,7 @@ async def list_all(request: Request, query: Query, env: Containers) -> Response:
     return JsonResponse(rows)
 
 
-@router.post("/containers/create", response_model=None)
+@router.post("/containers/create")
 async def create_container(
     request: Request,
     query: Query,
@@ -98,7 +99,7 @@ async def create_container(
     return JsonResponse(replace(response, Warnings=[*response.Warnings, *warnings]), status=201)
 
 
-@router.post("/containers/prune", response_model=None)
+@router.post("/containers/prune")
 async def prune_containers(request: Request, query: Form, env: Containers) -> Response:
     """Remove all stopped containers."""
     stacks = get_stacks(request, "delete", "container")
@@ -106,7 +107,7 @@ async def prune_containers(request: Request, query: Form, env: Containers) -> Re
     return JsonResponse(response)
 
 
-@router.get("/containers/{ref:path}/json", response_model=None)
+@router.get("/containers/{ref:path}/json")
 async def inspect_container(ref: str, request: Request, query: Query, env: Containers) -> Response:
     """Inspect a container. Returns 404 if it does not exist."""
     response = await inspect(env, ref, size=query.boolean("size"))
@@ -120,7 +121,7 @@ async def inspect_container(ref: str, request: Request, query: Query, env: Conta
     )
 
 
-@router.post("/containers/{ref:path}/start", response_model=None)
+@router.post("/containers/{ref:path}/start")
 async def start_container(ref: str, request: Request, query: Query, env: Containers) -> Response:
     """Start a container. Returns 304 (already running), 404, or 409 (being removed)."""
     if int(request.headers.get("content-length", "0")) > _EMPTY_BODY_BYTES:
@@ -136,14 +137,14 @@ async def start_container(ref: str, request: Request, query: Query, env: Contain
     return EmptyResponse()
 
 
-@router.post("/containers/{ref:path}/stop", response_model=None)
+@router.post("/containers/{ref:path}/stop")
 async def stop_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Stop a container. Returns 304 (not running) or 404."""
     await stop(env, ref, timeout_s=_parse_timeout(query), signal=_parse_signal(request, query))
     return EmptyResponse()
 
 
-@router.post("/containers/{ref:path}/restart", response_model=None)
+@router.post("/containers/{ref:path}/restart")
 async def restart_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Restart a container. Returns 404 if it does not exist."""
     if guard := get_guard(request):
@@ -152,28 +153,28 @@ async def restart_container(ref: str, request: Request, query: Form, env: Contai
     return EmptyResponse()
 
 
-@router.post("/containers/{ref:path}/kill", response_model=None)
+@router.post("/containers/{ref:path}/kill")
 async def kill_container(ref: str, query: Form, env: Containers) -> Response:
     """Send a signal to a container. Returns 404, or 409 if it is not running."""
     await kill(env, ref, query.text("signal"))
     return EmptyResponse()
 
 
-@router.post("/containers/{ref:path}/pause", response_model=None)
+@router.post("/containers/{ref:path}/pause")
 async def pause_container(ref: str, env: Containers) -> Response:
     """Pause a container. Returns 404, or 409 if it is not running."""
     await pause(env, ref)
     return EmptyResponse()
 
 
-@router.post("/containers/{ref:path}/unpause", response_model=None)
+@router.post("/containers/{ref:path}/unpause")
 async def unpause_container(ref: str, env: Containers) -> Response:
     """Unpause a container. Returns 404, or 409 if it is not paused."""
     await unpause(env, ref)
     return EmptyResponse()
 
 
-@router.post("/containers/{ref:path}/rename", response_model=None)
+@router.post("/containers/{ref:path}/rename")
 async def rename_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Rename a container. Returns 404, or 409 if the name is in use."""
     if guard := get_guard(request):
@@ -182,7 +183,7 @@ async def rename_container(ref: str, request: Request, query: Form, env: Contain
     return EmptyResponse()
 
 
-@router.post("/containers/{ref:path}/wait", response_model=None)
+@router.post("/containers/{ref:path}/wait")
 async def wait_for_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Wait for an exit: send the headers immediately, and the body once the condition is met."""
     if get_api_version(request) < _WAIT_CONDITION_SINCE:
@@ -191,7 +192,7 @@ async def wait_for_container(ref: str, request: Request, query: Form, env: Conta
     return StreamResponse(_stream_wait_result(wait(env, ref, query.text("condition"))))
 
 
-@router.delete("/containers/{ref:path}", response_model=None)
+@router.delete("/containers/{ref:path}")
 async def remove_container(ref: str, query: Query, env: Containers) -> Response:
     """Remove a container or a link. Returns 404, or 409 if it is running and `force` is not set."""
     if query.boolean("link"):

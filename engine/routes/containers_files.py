@@ -6,11 +6,12 @@ from dataclasses import replace
 from functools import partial
 from typing import Annotated
 
-from fastapi import APIRouter, Request
+from starlette.requests import Request
 from starlette.responses import Response
 
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
 from api.http.query import Query
+from api.http.routing import Router
 from api.types.containers import ContainerConfig
 from api.types.exec import ExecCreateResponse
 from engine.builder.dockerfile.changes import apply_changes
@@ -21,20 +22,20 @@ from engine.containers.export import export
 from engine.routes.envs import Containers, Images
 from engine.routes.guards import check_entry, get_guard
 
-router = APIRouter()
+router = Router()
 
 _PATH_STAT_HEADER = "X-Docker-Container-Path-Stat"
 _TAR = "application/x-tar"
 
 
-@router.head("/containers/{ref:path}/archive", response_model=None)
+@router.head("/containers/{ref:path}/archive")
 async def stat_path(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Stat a path in a container, and send the result in a header. Returns 404 if missing."""
     check_entry(request, ref)
     return Response(headers={_PATH_STAT_HEADER: await path_stat(env, ref, query.text("path"))})
 
 
-@router.get("/containers/{ref:path}/archive", response_model=None)
+@router.get("/containers/{ref:path}/archive")
 async def read_path(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Send a path in a container as a tar. Returns 404 if it is missing."""
     check_entry(request, ref)
@@ -42,7 +43,7 @@ async def read_path(request: Request, ref: str, query: Query, env: Containers) -
     return StreamResponse(chunks, _TAR, headers={_PATH_STAT_HEADER: stat})
 
 
-@router.put("/containers/{ref:path}/archive", response_model=None)
+@router.put("/containers/{ref:path}/archive")
 async def write_path(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Extract a tar into a container. Returns 400 (malformed), 403 (read-only) or 404."""
     check_entry(request, ref)
@@ -54,20 +55,20 @@ async def write_path(request: Request, ref: str, query: Query, env: Containers) 
     return EmptyResponse(200)
 
 
-@router.get("/containers/{ref:path}/export", response_model=None)
+@router.get("/containers/{ref:path}/export")
 async def export_container(request: Request, ref: str, env: Containers) -> Response:
     """Send a container's rootfs as a tar."""
     check_entry(request, ref)
     return StreamResponse(await export(env, ref), "application/octet-stream")
 
 
-@router.get("/containers/{ref:path}/changes", response_model=None)
+@router.get("/containers/{ref:path}/changes")
 async def container_changes(ref: str, env: Containers) -> Response:
     """List a container's changes to its image's files; null if there are none."""
     return JsonResponse(await changes(env, ref))
 
 
-@router.post("/commit", response_model=None)
+@router.post("/commit")
 async def commit_container(
     request: Request,
     query: Query,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from fastapi import APIRouter, Request
+from starlette.requests import Request
 from starlette.responses import Response
 
 from api.errors import InvalidArgument
@@ -12,6 +12,7 @@ from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
 from api.http.hijack import UpgradeResponse
 from api.http.openapi import describe
 from api.http.query import Arguments, Form, Query
+from api.http.routing import Router
 from api.http.stream_type import MULTIPLEXED, stream_media_type
 from api.http.websocket import WebSocketResponse, check_handshake
 from api.types.containers import ContainerTopResponse
@@ -26,7 +27,7 @@ from engine.core.timestamps import parse_timestamp
 from engine.routes.envs import Containers
 from engine.routes.guards import check_entry, get_guard
 
-router = APIRouter()
+router = Router()
 
 # Before this version, a websocket always had all three streams.
 _STREAM_SELECTION_SINCE = (1, 42)

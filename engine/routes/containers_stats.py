@@ -7,12 +7,13 @@ from contextlib import aclosing
 from typing import Annotated
 
 import msgspec
-from fastapi import APIRouter, Request
+from starlette.requests import Request
 from starlette.responses import Response
 
 from api.errors import InvalidArgument
 from api.http.bodies import JsonResponse, StreamResponse, body
 from api.http.query import Query
+from api.http.routing import Router
 from api.types.stats import ContainerStatsResponse
 from api.types.update import ContainerUpdateRequest, ContainerUpdateResponse
 from api.versions import get_api_version
@@ -22,13 +23,13 @@ from engine.core.containers.update import without_ignored_fields
 from engine.routes.envs import Containers
 from engine.routes.guards import get_guard
 
-router = APIRouter()
+router = Router()
 
 _ONE_SHOT_SINCE = (1, 41)
 _OS_TYPE_SINCE = (1, 52)
 
 
-@router.get("/containers/{ref:path}/stats", response_model=None)
+@router.get("/containers/{ref:path}/stats")
 async def container_stats(ref: str, request: Request, query: Query, env: Containers) -> Response:
     """Stream a container's resource usage every second, or send one sample with `stream=0`."""
     is_stream = query.boolean("stream", default=True)
@@ -41,7 +42,7 @@ async def container_stats(ref: str, request: Request, query: Query, env: Contain
     return JsonResponse(await stats_once(env, ref, one_shot=one_shot, os_type=include_os_type))
 
 
-@router.post("/containers/{ref:path}/update", response_model=None)
+@router.post("/containers/{ref:path}/update")
 async def update_container(
     ref: str,
     request: Request,

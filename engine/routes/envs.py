@@ -1,14 +1,15 @@
-"""FastAPI dependencies that give routes their `env`, which the wiring stores in `app.state`."""
+"""Dependencies that give routes their `env`, which the wiring stores in `app.state`."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Any
 
-from fastapi import Depends, Request
+from starlette.requests import Request
 
 from api.access.request import AccessRequest
 from api.http.principals import get_access_request
+from api.http.routing import Depends
 from engine.builder.buildkit.lazy_server import LazyBuildServer
 from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
@@ -18,7 +19,6 @@ from engine.volumes.env import VolumesEnv
 
 
 def _from_app_state(name: str) -> Callable[[Request], Awaitable[Any]]:
-    # This is async because FastAPI would run a synchronous dependency in a thread.
     async def read(request: Request) -> Any:
         return getattr(request.app.state, name)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Annotated
 
-from fastapi import APIRouter, Request
+from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Scope
 
@@ -14,6 +14,7 @@ from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.hijack import Duplex, UpgradeResponse
 from api.http.principals import annotate, get_annotations
 from api.http.query import Form
+from api.http.routing import Router
 from api.http.stream_type import stream_media_type
 from api.newer_fields import without_newer_fields
 from api.types.exec import ExecCreateRequest, ExecCreateResponse, ExecStartRequest
@@ -28,7 +29,7 @@ from engine.routes.containers_io import parse_terminal_size
 from engine.routes.envs import Containers
 from engine.routes.guards import get_guard
 
-router = APIRouter()
+router = Router()
 
 _FIELDS_ADDED_IN = {"ConsoleSize": (1, 42)}
 

@@ -6,7 +6,8 @@ from collections.abc import AsyncIterator
 from functools import partial
 
 import msgspec
-from fastapi import APIRouter, Request, Response
+from starlette.requests import Request
+from starlette.responses import Response
 
 from api.errors import InvalidArgument, PermissionDenied, SkepError
 from api.filters import Filters
@@ -20,6 +21,7 @@ from api.http.bodies import (
 )
 from api.http.principals import get_rights
 from api.http.query import Form, Query
+from api.http.routing import Router
 from api.progress import error_line
 from api.references import parse_normalized
 from api.types.registry import AuthConfig
@@ -46,7 +48,7 @@ from engine.trust.enforcer import TrustEnforcer
 from registry.core.manifest import OciPlatform
 from registry.credentials import parse_credentials
 
-router = APIRouter()
+router = Router()
 
 _TAR = "application/x-tar"
 _FILTER_PARAMETER_REMOVED_IN = (1, 41)

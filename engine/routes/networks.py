@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from fastapi import APIRouter, Request
+from starlette.requests import Request
 
 from api.http.bodies import EmptyResponse, body
+from api.http.routing import Router
 from api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
 from engine.containers.connect import connect
 from engine.containers.disconnect import disconnect
 from engine.routes.envs import Containers
 from engine.routes.guards import get_guard
 
-router = APIRouter()
+router = Router()
 
 
 @router.post("/networks/{ref:path}/connect")

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from fastapi import APIRouter, Request
+from starlette.requests import Request
 
 from api.http.bodies import JsonResponse, body
+from api.http.routing import Router
 from api.types.registry import AuthConfig
 from engine.images.distribution import inspect_distribution
 from engine.images.login import login
 from engine.routes.envs import Images
 from registry.credentials import parse_credentials
 
-router = APIRouter()
+router = Router()
 
 
 @router.post("/auth")

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from fastapi import APIRouter, Request, Response
 from msgspec.structs import replace
+from starlette.requests import Request
+from starlette.responses import Response
 
 from api.access.redactor import Redactor
 from api.http.bodies import BufferedResponse, JsonResponse, StreamResponse
 from api.http.openapi import describe
 from api.http.principals import get_rights
 from api.http.query import Query
+from api.http.routing import Router
 from api.types.cluster_events import ContainerEventBatch
 from api.versions import get_api_version
 from engine.events.batches import stream_batches
@@ -21,7 +23,7 @@ from engine.system.disk_usage import disk_usage, legacy_disk_usage
 from engine.system.info import adapt_for_buildx, adapt_to_api_version, info
 from engine.system.version import version
 
-router = APIRouter()
+router = Router()
 
 _PING_HEADERS = (
     b"Content-Type: text/plain; charset=utf-8\r\n"
@@ -37,15 +39,12 @@ _JSON_SEQ = "application/json-seq"
 _STREAM_TYPES = ("application/jsonl", "application/x-ndjson", _JSON_SEQ)
 
 
+@router.route(("GET", "HEAD"), "/_ping")
 async def ping(request: Request) -> Response:
     """Respond with OK; the headers describe the engine to clients."""
     body = b"" if request.method == "HEAD" else b"OK"
     state = request.app.state.system_env.cluster.ping_state()
     return BufferedResponse(200, _PING_HEADERS % (len(body), state.encode()), body)
-
-
-# Ping is the most frequent request, so it uses a plain Starlette route without FastAPI's overhead.
-router.add_route("/_ping", ping, methods=["GET", "HEAD"])
 
 
 @router.get("/version")

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from fastapi import APIRouter, Request
 from msgspec.structs import replace
+from starlette.requests import Request
 
 from api.errors import Unavailable
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.query import Form, Query
+from api.http.routing import Router
 from api.label_log import check_and_log_labels
 from api.labels import LabelScope
 from api.types.volumes import VolumeCreateRequest
@@ -22,7 +23,7 @@ from engine.volumes.list import list_volumes
 from engine.volumes.prune import prune
 from engine.volumes.remove import remove
 
-router = APIRouter()
+router = Router()
 
 _PRUNE_ANONYMOUS_ONLY_SINCE = (1, 42)
 

@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Annotated
 
 from fastapi import APIRouter, Request
 
-from api.http.bodies import JsonResponse, body
+from api.http.bodies import JsonResponse
 from api.http.enforcer import PolicyEnforcer
 from api.http.openapi import describe
 from api.http.principals import annotate, get_principal, get_rights
-from api.http.query import Arguments, Query
+from api.http.query import Arguments
 from api.types.access import AccessPolicy, Grant
 from api.types.access_status import AccessChange, ScopeStatus
+from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster
 
 if TYPE_CHECKING:

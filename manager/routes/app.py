@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.access.control import ALLOW_ALL, AccessControl
 from api.access.failures import FailureLimiter
-from api.http.app import Api
+from api.http.fastapi_app import FastApiApp
 from manager.core.objects.rollout import Rollout
 from manager.core.store.additions import FIELDS
 from manager.ports.leadership import LeaderClient, Leadership
@@ -13,7 +13,7 @@ from manager.routes.leader_proxy import LeaderProxy
 from manager.store.replicated_store import ReplicatedStore
 
 
-class ManagerHttpApi(Api):
+class ManagerHttpApi(FastApiApp):
     """Routes of a manager. It serves reads itself, and forwards writes to the leader."""
 
     def __init__(

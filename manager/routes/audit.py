@@ -8,8 +8,8 @@ from api.audit.recorder import SEARCH_PARAMETERS, AuditRecorder
 from api.http.bodies import JsonResponse, while_connected
 from api.http.openapi import describe
 from api.http.principals import get_rights
-from api.http.query import Query
 from api.types.audit import AuditPage
+from manager.routes.arguments import Query
 from manager.routes.envs import Cluster, Events, LocalApi
 
 router = APIRouter()

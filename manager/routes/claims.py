@@ -7,9 +7,9 @@ from fastapi import APIRouter
 from api.errors import InvalidArgument
 from api.http.bodies import EmptyResponse, JsonResponse
 from api.http.openapi import describe
-from api.http.query import Query
 from api.types.claims import ClaimStatus
 from manager.claims.operations import list_claims, move_claim, release_claim
+from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
 
 router = APIRouter()

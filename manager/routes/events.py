@@ -7,11 +7,11 @@ from fastapi import APIRouter, Request
 from api.http.bodies import StreamResponse
 from api.http.openapi import describe
 from api.http.principals import get_principal, get_rights
-from api.http.query import Query
 from api.types.cluster_events import ClusterEvent
 from manager.events.core.filters import EventFilter
 from manager.events.core.query import StreamQuery
 from manager.events.stream import ClusterEventStream, find_start
+from manager.routes.arguments import Query
 from manager.routes.envs import Events
 
 router = APIRouter()

@@ -8,10 +8,10 @@ from fastapi import APIRouter
 
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
-from api.http.query import Query
 from api.types.identity import SigningKeyStatus
 from manager.identity.core.documents import JWKS_PATH, build_discovery_document, build_key_set
 from manager.identity.keys import list_keys, rotate_key
+from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
 
 router = APIRouter()

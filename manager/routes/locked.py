@@ -9,9 +9,11 @@ from fastapi import APIRouter, Request
 
 from api.access.control import AccessControl
 from api.http.app import Api
-from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.bodies import EmptyResponse, JsonResponse
+from api.http.fastapi_app import FastApiApp
 from api.swarm_errors import SwarmLocked
 from api.types.swarm import SwarmUnlockRequest
+from manager.routes.arguments import body
 
 Unlock = Callable[[str], Awaitable[None]]
 
@@ -37,6 +39,6 @@ def create_locked_api(unlock: Unlock, access: AccessControl) -> Api:
     async def refuse(rest: str, request: Request) -> JsonResponse:
         raise SwarmLocked
 
-    app = Api(access)
+    app = FastApiApp(access)
     app.include_router(router)
     return app

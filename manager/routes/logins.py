@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING, Annotated
 from fastapi import APIRouter, Request
 
 from api.http.authentication import limit_failures
-from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.bodies import EmptyResponse, JsonResponse
 from api.http.openapi import describe
 from api.http.principals import annotate, get_access_request, get_principal
-from api.http.query import Query
 from api.types.logins import (
     AccessChangeResponse,
     CredentialStatus,
@@ -28,6 +27,7 @@ from api.types.logins import (
     UserSpec,
     UserStatus,
 )
+from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster
 
 if TYPE_CHECKING:

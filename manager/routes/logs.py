@@ -7,7 +7,7 @@ from starlette.responses import Response
 
 from api.http.bodies import StreamResponse
 from api.http.openapi import describe
-from api.http.query import Arguments, Query
+from api.http.query import Arguments
 from api.http.stream_type import stream_media_type
 from api.types.logs import LogOptions, StackLogLine
 from api.versions import get_api_version
@@ -18,6 +18,7 @@ from manager.cluster.logs.read import (
     read_service_logs,
     read_task_logs,
 )
+from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
 from manager.stacks.logs import read_stack_logs
 

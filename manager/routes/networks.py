@@ -9,15 +9,15 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from api.access.request import OwnedObject
-from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.bodies import EmptyResponse, JsonResponse
 from api.http.principals import get_access_request
-from api.http.query import Query
 from api.types.networks import NetworkCreateRequest
 from api.versions import get_api_version
 from manager.cluster.networks.create import create_network
 from manager.cluster.networks.inspect import inspect_network
 from manager.cluster.networks.list import list_networks
 from manager.cluster.networks.remove import remove_network
+from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster
 
 router = APIRouter()

@@ -6,15 +6,15 @@ from typing import Annotated
 
 from fastapi import APIRouter
 
-from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.bodies import EmptyResponse, JsonResponse
 from api.http.openapi import describe
-from api.http.query import Query
 from api.types.nodes import DrainRequest, DrainStatus, NodeSpec
 from manager.cluster.nodes.inspect import inspect_node
 from manager.cluster.nodes.list import list_nodes
 from manager.cluster.nodes.remove import remove_node
 from manager.cluster.nodes.update import update_node
 from manager.drain.operations import drain_node, inspect_drain
+from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
 

@@ -7,11 +7,12 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
-from api.http.bodies import JsonResponse, body
+from api.http.bodies import JsonResponse
 from api.http.openapi import describe
 from api.http.principals import annotate
 from api.types.logins import IdTokenLoginRequest, LoginResponse
 from api.types.providers import LoginProvider
+from manager.routes.arguments import body
 from manager.routes.envs import Cluster
 from manager.routes.logins import limit_failed_logins
 

@@ -9,7 +9,6 @@ from api.errors import InvalidArgument
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
 from api.http.principals import get_principal
-from api.http.query import Query
 from api.types.rollouts import RolloutResult, RolloutStatus
 from manager.cluster.services.rollout import (
     control_rollout,
@@ -19,6 +18,7 @@ from manager.cluster.services.rollout import (
     retry_rollout,
 )
 from manager.core.rollout.machine import RolloutCommand
+from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
 from manager.routes.leader_proxy import IS_STALE_KEY
 

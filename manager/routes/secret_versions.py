@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, Request
 
-from api.http.bodies import JsonResponse, body
+from api.http.bodies import JsonResponse
 from api.http.openapi import describe
 from api.http.principals import get_principal
 from api.types.contents import (
@@ -21,6 +21,7 @@ from api.types.contents import (
 from manager.cluster.configs import CONFIG
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import SecretOrConfigKind
+from manager.routes.arguments import body
 from manager.routes.envs import Cluster
 from manager.secrets.plan import plan_rotation
 from manager.secrets.queries import inspect_rotation, list_all_usage, list_history, list_usage

@@ -7,10 +7,9 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Request
 
 from api.errors import InvalidArgument
-from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.bodies import EmptyResponse, JsonResponse
 from api.http.openapi import describe
 from api.http.principals import get_principal
-from api.http.query import Query
 from api.label_log import check_and_log_labels
 from api.labels import LabelScope
 from api.types.contents import ContentVersion, RotateResponse
@@ -24,6 +23,7 @@ from manager.cluster.secrets_and_configs import (
     list_objects,
     remove_object,
 )
+from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
 from manager.secrets.rotate import rotate_secret_or_config

@@ -8,10 +8,10 @@ from fastapi import APIRouter, Request
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument
-from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.bodies import EmptyResponse, JsonResponse
 from api.http.openapi import describe
 from api.http.principals import get_principal
-from api.http.query import Arguments, Query
+from api.http.query import Arguments
 from api.types.revisions import ServiceRevision
 from api.types.services import ServiceCreateResponse, ServiceSpec, ServiceUpdateResponse
 from api.versions import get_api_version
@@ -21,6 +21,7 @@ from manager.cluster.services.list import list_services
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.revisions import list_revisions, roll_back_to_revision
 from manager.cluster.services.update import AuthSource, roll_back_service, update_service
+from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
 from manager.routes.service_versions import STATUS_SINCE, restrict_spec_to_version

@@ -7,10 +7,9 @@ from typing import Annotated
 from fastapi import APIRouter, Request
 
 from api.errors import InvalidArgument
-from api.http.bodies import JsonResponse, body
+from api.http.bodies import JsonResponse
 from api.http.openapi import describe
 from api.http.principals import get_principal
-from api.http.query import Query
 from api.types.stacks import (
     StackDeployRequest,
     StackDeployResponse,
@@ -19,6 +18,7 @@ from api.types.stacks import (
     StackRollbackRequest,
     StackStatus,
 )
+from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster
 from manager.stacks.deploy import deploy_stack, plan_stack, roll_back_stack
 from manager.stacks.status import inspect_stack, list_history, list_stacks

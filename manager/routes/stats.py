@@ -12,10 +12,10 @@ from starlette.responses import Response
 from api.errors import InvalidArgument
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
-from api.http.query import Query
 from api.types.cluster_stats import NodeStats, ServiceStats, SortKey, StatsPage, TaskStats
 from manager.ports.metrics import MEDIA_TYPE
 from manager.ports.outcomes import NotLeader
+from manager.routes.arguments import Query
 from manager.routes.envs import Cluster, Manager
 from manager.routes.leader_proxy import FORWARDED_KEY
 from manager.stats.core.query import StatsQuery

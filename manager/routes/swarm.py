@@ -6,14 +6,14 @@ from typing import Annotated
 
 from fastapi import APIRouter
 
-from api.http.bodies import EmptyResponse, JsonResponse, body
-from api.http.query import Query
+from api.http.bodies import EmptyResponse, JsonResponse
 from api.swarm_errors import SwarmNotLocked
 from api.types.swarm import SwarmSpec
 from manager.cluster.swarm.inspect import describe_swarm, inspect_swarm
 from manager.cluster.swarm.leave import leave
 from manager.cluster.swarm.unlock_key import reveal_unlock_key
 from manager.cluster.swarm.update import RotationFlags, update_swarm
+from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster, LocalApi
 from manager.routes.object_version import parse_object_version
 

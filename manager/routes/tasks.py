@@ -5,8 +5,8 @@ from __future__ import annotations
 from fastapi import APIRouter, Request
 
 from api.http.bodies import JsonResponse
-from api.http.query import Query
 from manager.cluster.tasks.list import inspect_task, list_tasks
+from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
 
 router = APIRouter()

@@ -8,8 +8,8 @@ from fastapi import APIRouter
 
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
-from api.http.query import Query
 from manager.gateway.core.traefik_provider import build_traefik_configuration
+from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
 
 router = APIRouter()

@@ -24,6 +24,7 @@ from api.access.table import OPERATIONS, find_operation
 from api.errors import SkepError, Unavailable, Unsupported
 from api.http.app import Api
 from api.http.bodies import BufferedResponse, JsonResponse
+from api.http.fastapi_app import FastApiApp
 from api.http.principals import get_rights
 from api.types.swarm import SwarmInfo
 from api.types.system import (
@@ -84,9 +85,8 @@ class DockerApiApp:
     ) -> None:
         self._manager_app = manager
         self._is_locked = is_locked
-        self._local_api = Api(access)
+        self._local_api = FastApiApp(access)
         self._local_api.include_router(self._create_router())
-        self._local_api.prepare()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -96,12 +96,11 @@ class DockerApiApp:
     def _create_router(self) -> APIRouter:
         router = APIRouter()
 
+        @router.api_route("/_ping", methods=["GET", "HEAD"])
         async def ping(request: Request) -> Response:
             body = b"" if request.method == "HEAD" else b"OK"
             state = b"locked" if self._is_locked() else b"active/manager"
             return BufferedResponse(_HTTP_OK, _PING_HEADERS % (len(body), state), body)
-
-        router.add_route("/_ping", ping, methods=["GET", "HEAD"])
 
         @router.get("/version")
         async def version() -> JsonResponse:
@@ -141,7 +140,7 @@ def create_bootstrap_app(access: AccessControl) -> Api:
     async def ready() -> JsonResponse:
         raise NotServing
 
-    app = Api(access)
+    app = FastApiApp(access)
     app.include_router(router)
     return app
 

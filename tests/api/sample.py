@@ -14,6 +14,7 @@ from api.http.app import Api
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
 from api.http.hijack import Duplex, UpgradeResponse
 from api.http.query import Query
+from api.http.routing import Router
 from api.versions import get_api_version
 
 RAW = "application/vnd.docker.raw-stream"
@@ -38,6 +39,7 @@ class Sample:
 
     def __init__(self) -> None:
         self.app = Api()
+        self._router = Router()
         self.closed = asyncio.Event()
         self.disconnected = asyncio.Event()
         self.resume = asyncio.Event()
@@ -45,36 +47,35 @@ class Sample:
         self._add_plain()
         self._add_streams()
         self._add_hijacks()
+        self.app.include_router(self._router)
 
     def _add_plain(self) -> None:
-        @self.app.get("/version")
+        @self._router.get("/version")
         async def version(request: Request) -> JsonResponse:
             return JsonResponse(get_api_version(request))
 
-        @self.app.get("/images/{name:path}/json")
+        @self._router.get("/images/{name:path}/json")
         async def image(name: str, query: Query) -> JsonResponse:
             return JsonResponse([name, query.boolean("size"), query.integer("n")])
 
-        @self.app.post("/required-body")
+        @self._router.post("/required-body")
         async def required_body(
             payload: Annotated[SampleRequest, body(SampleRequest)],
         ) -> JsonResponse:
             return JsonResponse(payload, status=201)
 
-        @self.app.post("/optional-body")
+        @self._router.post("/optional-body")
         async def optional_body(
             payload: Annotated[SampleRequest, body(SampleRequest, optional=True)],
         ) -> JsonResponse:
             return JsonResponse(payload)
 
-        @self.app.post("/empty", status_code=204)
-        async def empty() -> None: ...
-
-        @self.app.delete("/empty")
+        @self._router.post("/empty")
+        @self._router.delete("/empty")
         async def delete() -> EmptyResponse:
             return EmptyResponse()
 
-        @self.app.get("/fails/{how}")
+        @self._router.get("/fails/{how}")
         async def fails(how: str) -> JsonResponse:
             match how:
                 case "known":
@@ -85,15 +86,15 @@ class Sample:
                     raise ZeroDivisionError("broken")
 
     def _add_streams(self) -> None:
-        @self.app.get("/endless")
+        @self._router.get("/endless")
         async def endless() -> StreamResponse:
             return StreamResponse(self._endless())
 
-        @self.app.get("/broken")
+        @self._router.get("/broken")
         async def broken() -> StreamResponse:
             return StreamResponse(self._broken())
 
-        @self.app.post("/upload")
+        @self._router.post("/upload")
         async def upload(request: Request) -> JsonResponse:
             async for chunk in request.stream():
                 self.received += len(chunk)
@@ -113,7 +114,7 @@ class Sample:
         raise ZeroDivisionError
 
     def _add_hijacks(self) -> None:
-        @self.app.post("/echo")
+        @self._router.post("/echo")
         async def echo(
             payload: Annotated[SampleRequest, body(SampleRequest, optional=True)],
         ) -> UpgradeResponse:
@@ -126,14 +127,14 @@ class Sample:
 
             return UpgradeResponse(serve, RAW)
 
-        @self.app.post("/ignore-input")
+        @self._router.post("/ignore-input")
         async def ignore_input() -> UpgradeResponse:
             async def serve(client: Duplex) -> None:
                 await client.write(UNREAD_INPUT_RESPONSE)
 
             return UpgradeResponse(serve, RAW)
 
-        @self.app.post("/idle")
+        @self._router.post("/idle")
         async def idle() -> UpgradeResponse:
             async def serve(client: Duplex) -> None:
                 await client.closed()

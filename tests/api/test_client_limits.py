@@ -15,6 +15,7 @@ from api.http.app import Api
 from api.http.bodies import BufferedResponse, JsonResponse, read_body
 from api.http.framing import HEAD_LIMIT_BYTES
 from api.http.hijack import get_connection
+from api.http.routing import Router
 from tests.api.served import Client, parse_reply, serve
 
 _RESPONSE_BYTES = 1 << 20
@@ -30,17 +31,20 @@ def unsent_bytes() -> list[int]:
 @pytest.fixture
 async def client(tmp_path: Path, unsent_bytes: list[int]) -> AsyncIterator[Client]:
     app = Api()
+    router = Router()
 
-    @app.get("/large")
+    @router.get("/large")
     async def get_large(request: Request) -> Response:
         unsent_bytes.append(get_connection(request.scope).transport.get_write_buffer_size())
         length = b"Content-Length: %d\r\n" % _RESPONSE_BYTES
         return BufferedResponse(200, length, bytes(_RESPONSE_BYTES))
 
-    @app.post("/headers")
+    @router.post("/headers")
     async def list_headers(request: Request) -> Response:
         await read_body(request)
         return JsonResponse([name.decode() for name, _ in request.scope["headers"]])
+
+    app.include_router(router)
 
     async with serve(app, tmp_path / "api.sock") as client:
         yield client

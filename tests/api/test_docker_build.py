@@ -17,6 +17,7 @@ from starlette.responses import Response
 
 from api.http.app import Api
 from api.http.bodies import BufferedResponse
+from api.http.routing import Router
 from engine.builder.requests import Export
 from engine.routes import buildkit
 from tests.api.served import Client, serve
@@ -74,18 +75,22 @@ async def harness(
     builder, app = FakeBuilder(tmp_path / "folders"), Api()
     app.state.build_server = builder.create_server(monkeypatch)
     app.include_router(buildkit.router)
-    app.add_route("/_ping", _ping, methods=["GET", "HEAD"])
-    app.add_route("/version", _version)
+    app.include_router(router)
     context = tmp_path / "context"
     context.mkdir()
     async with serve(app, tmp_path / "daemon.sock") as client:
         yield DockerBuildHarness(builder, client, request.param, context)
 
 
+router = Router()
+
+
+@router.route(("GET", "HEAD"), "/_ping")
 async def _ping(request: Request) -> Response:
     return BufferedResponse(200, b"Builder-Version: 2\r\nContent-Length: 0\r\n", b"")
 
 
+@router.get("/version")
 async def _version(request: Request) -> Response:
     head = b"Content-Type: application/json\r\nContent-Length: %d\r\n" % len(_VERSION)
     return BufferedResponse(200, head, _VERSION)

@@ -21,6 +21,7 @@ from api.errors import Conflict
 from api.http.app import Api
 from api.http.bodies import StreamResponse
 from api.http.principals import PRINCIPAL_KEY
+from api.http.routing import Router
 from api.types.nodes import NodeRole
 from api.versions import get_api_version
 from tests.api.served import Client, serve
@@ -39,12 +40,14 @@ class FakeManager:
     status: SwarmStatus = SERVING
 
     def __post_init__(self) -> None:
-        self.app.add_api_route("/nodes", self.echo, methods=["GET"])
-        self.app.add_api_route("/services/create", self.echo, methods=["POST"], status_code=201)
-        self.app.add_api_route("/services/{ref}/logs", self.endless, methods=["GET"])
-        self.app.add_api_route("/tasks", self.chunks, methods=["GET"])
-        self.app.add_api_route("/nodes/{ref}", self.conflict, methods=["DELETE"])
-        self.app.add_api_route("/secrets/{ref}", self.no_content, methods=["DELETE"])
+        router = Router()
+        router.get("/nodes")(self.echo)
+        router.post("/services/create")(self.echo)
+        router.get("/services/{ref}/logs")(self.endless)
+        router.get("/tasks")(self.chunks)
+        router.delete("/nodes/{ref}")(self.conflict)
+        router.delete("/secrets/{ref}")(self.no_content)
+        self.app.include_router(router)
 
     async def echo(self, request: Request) -> Response:
         body = await request.body()

@@ -11,13 +11,12 @@ from pathlib import Path
 from typing import Any, get_args
 
 import pytest
-from fastapi import APIRouter
-from fastapi.routing import iter_route_contexts
 
 from api.access.control import ALLOW_ALL
 from api.access.operation import Action, Operation, Resource, Server, Transfer
 from api.access.table import DOCKER_OPERATIONS, OPERATIONS, find_operation
 from api.http.app import Api
+from api.http.routing import AnyRouter
 from engine.builder.buildkit import client as session_client
 from engine.builder.buildkit import session_auth, session_content_store
 from engine.builder.buildkit.server import BuildKitServer
@@ -43,17 +42,17 @@ def shape(path: str) -> str:
 
 
 def list_routes(routes: Iterable[Any]) -> list[tuple[str, str]]:
-    return [(method, r.path) for r in iter_route_contexts(list(routes)) for method in r.methods]
+    return [(method, r.path) for r in routes for method in r.methods]
 
 
 @cache
-def find_routers(*packages: str) -> list[APIRouter]:
+def find_routers(*packages: str) -> list[AnyRouter]:
     """Return the `router` of every module in these packages."""
     return [
         importlib.import_module(".".join(file.relative_to(ROOT).with_suffix("").parts)).router
         for package in packages
         for file in (ROOT / package).rglob("*.py")
-        if "\nrouter = APIRouter(" in file.read_text()
+        if re.search(r"^router = (API)?Router\(", file.read_text(), re.MULTILINE)
     ]
 
 

@@ -31,6 +31,7 @@ from api.http.bodies import JsonResponse, read_body
 from api.http.enforcer import PolicyEnforcer
 from api.http.listeners import ListenerAccess, TcpAddress, listen
 from api.http.principals import get_access_request, get_principal
+from api.http.routing import Router
 from api.http.server import ApiServer
 from api.http.server_tls import ServerTls, TlsFiles
 from api.types.access import AccessPolicy, Credential, CredentialKind, Grant, User
@@ -126,16 +127,19 @@ async def get(connection: http.client.HTTPConnection, **headers: str) -> dict[st
 
 def create_app(source: Source, forwarded: list[str]) -> Api:
     app = Api(AccessControl(PolicyEnforcer(source, lambda _: OwnedObject(""))))
+    router = Router()
 
-    @app.get("/version")
+    @router.get("/version")
     async def describe(request: Request) -> JsonResponse:
         checked, principal = get_access_request(request.scope), get_principal(request.scope)
         facts = {"user": checked.user, "kind": principal.kind, "groups": principal.groups}
         return JsonResponse({**facts, "headers": list(request.headers)})
 
-    @app.post("/containers/create")
+    @router.post("/containers/create")
     async def create(request: Request) -> JsonResponse:
         return JsonResponse(len(await read_body(request)), 201)
+
+    app.include_router(router)
 
     def add_forwarder(inner: Any) -> Any:
         async def forward(scope: Any, receive: Any, send: Any) -> None:

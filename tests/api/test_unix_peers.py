@@ -19,6 +19,7 @@ from fastapi import Request
 from api.http.app import Api
 from api.http.bodies import JsonResponse
 from api.http.principals import get_principal
+from api.http.routing import Router
 from tests.api.served import Client, serve
 
 pytestmark = pytest.mark.skipif(
@@ -30,10 +31,13 @@ UNKNOWN_ID = 54321
 @pytest.fixture
 async def client() -> AsyncIterator[Client]:
     app = Api()
+    router = Router()
 
-    @app.get("/version")
+    @router.get("/version")
     async def describe(request: Request) -> JsonResponse:
         return JsonResponse([get_principal(request.scope), list(request.headers)])
+
+    app.include_router(router)
 
     with tempfile.TemporaryDirectory() as directory:
         os.chmod(directory, 0o711)

@@ -14,7 +14,7 @@ from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_local
-from manager.wiring import ROUTES
+from manager.wiring import LAZY_ROUTES, ROUTES
 from tests.fakes.access import user
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster
@@ -36,6 +36,7 @@ class ScopedApp:
         self._app.state.enforcer = enforcer
         for routes in ROUTES:
             self._app.include_router(routes.router)
+        self._app.include_lazily(LAZY_ROUTES)
 
     async def set_policy(self, policy: AccessPolicy) -> None:
         """Turn access control on."""

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import pytest
-from fastapi import APIRouter, Request
 from starlette.datastructures import QueryParams
+from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
@@ -29,6 +29,7 @@ from api.http.enforcer import PolicyEnforcer
 from api.http.hijack import Duplex, UpgradeResponse
 from api.http.principals import PRINCIPAL_KEY, annotate, delegate_record
 from api.http.query import Arguments, Form
+from api.http.routing import Router
 from api.progress import error_line, status_line
 from api.types.access import AccessPolicy, AccessScope, Grant
 from api.types.services import ServiceSpec
@@ -45,7 +46,7 @@ POLICY = AccessPolicy(
 )
 SECRET = "hunter2"
 
-router = APIRouter()
+router = Router()
 
 
 class Retried(Unavailable):

@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Any
 
 import pytest
-from fastapi import APIRouter, Depends, FastAPI, Query, Request, Response
-from fastapi.routing import iter_route_contexts
+from fastapi import APIRouter, Depends, Query, Request, Response
 from starlette.types import Message, Receive, Scope, Send
 
 from api.http.dispatch import Dispatcher
@@ -77,11 +76,12 @@ async def _fallback(scope: Scope, receive: Receive, send: Send) -> None:
 @pytest.fixture
 def dispatcher() -> Dispatcher:
     """Return a dispatcher for the routes above."""
-    app = FastAPI()
-    app.include_router(router)
+    dispatcher = Dispatcher(_fallback)
+    for route in router.routes:
+        dispatcher.add(route)
     calls.clear()
     fallback_paths.clear()
-    return Dispatcher(iter_route_contexts(app.routes), _fallback)
+    return dispatcher
 
 
 async def _get(dispatcher: Dispatcher, path: str, method: str = "GET") -> None:

@@ -14,7 +14,7 @@ from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec
 from manager.core.features import FEATURES, Feature, WriteRequest, find_missing_feature
-from manager.wiring import ROUTES
+from manager.wiring import LAZY_ROUTES, ROUTES
 
 CANARY = ServiceSpec(Name="web", Labels={"skep.rollout.strategy": "canary"})
 ROTATING = SecretSpec(Name="key", Labels={"skep.rotate": "auto"}, Data=b"old")
@@ -83,7 +83,7 @@ def test_manual_has_a_row_for_each_feature() -> None:
 def test_every_write_route_after_the_first_release_has_a_row():
     paths = {
         re.sub(r"\{.*?\}", "x", route.path)
-        for module in ROUTES
+        for module in (*ROUTES, *LAZY_ROUTES)
         for route in module.router.routes
         if route.methods - {"GET", "HEAD"}
     }

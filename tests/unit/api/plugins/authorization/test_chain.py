@@ -17,13 +17,14 @@ from starlette.responses import Response
 from agent.access.replica import AccessReplica
 from api.access.control import AccessControl
 from api.errors import NotFound
-from api.http.app import Api
-from api.http.bodies import JSON_LIMIT_BYTES, JsonResponse, StreamResponse, body
+from api.http.bodies import JSON_LIMIT_BYTES, JsonResponse, StreamResponse
+from api.http.fastapi_app import FastApiApp
 from api.http.hijack import Duplex, UpgradeResponse
 from api.plugins.authorization import chain
 from api.plugins.authorization.gate import PluginGate
 from api.plugins.discovery import PluginDirectories
 from api.types.containers import ContainerCreateRequest
+from manager.routes.arguments import body
 from tests.api.served import Client, serve
 from tests.authorization_plugin import AuthorizationPlugin, Call, run_authorization_plugin
 from tests.fakes.access import FakeAuditLog
@@ -101,7 +102,7 @@ class Daemon:
 @pytest.fixture
 async def daemon(tmp_path: Path) -> AsyncIterator[Daemon]:
     with run_authorization_plugin(tmp_path / "first.sock") as plugin:
-        running, app = Daemon(plugin, Client(tmp_path / "api")), Api()
+        running, app = Daemon(plugin, Client(tmp_path / "api")), FastApiApp()
         app.state.created = running.created
         app.include_router(router)
         access, directories = AccessControl(recorder=running.audit), PluginDirectories(tmp_path, ())

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from fastapi.routing import iter_route_contexts
-
 from api.access.table import DOCKER_OPERATIONS, find_operation
 from api.http.bodies import find_json_body
 from api.plugins.authorization.core.bodies import BODY_TYPES, WITHHELD_REQUESTS
@@ -16,8 +14,8 @@ def test_plugins_get_each_of_dockers_bodies_by_the_type_of_its_route() -> None:
     ]
     body_types = {
         find_operation(method, route.path)[0].name: body[0]
-        for route in iter_route_contexts(routes)
-        if hasattr(route, "dependant") and (body := find_json_body(route.dependant))
+        for route in routes
+        if (body := find_json_body(route.endpoint))
         for method in route.methods
     }
     required = {row.name for row in DOCKER_OPERATIONS} - WITHHELD_REQUESTS | BODY_TYPES.keys()

@@ -1,0 +1,83 @@
+"""Declare routes in FastAPI's notation without importing it, which takes 16 MB and 0.3 s.
+
+The daemon's routes use this module, and the managers' routes use FastAPI. `Dispatcher` serves both.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from dataclasses import dataclass
+from functools import partialmethod
+from typing import Any, Protocol, TypeVar
+
+from starlette.requests import Request
+
+Endpoint = Callable[..., Any]
+Dependency = Callable[[Request], Awaitable[Any]]
+EndpointT = TypeVar("EndpointT", bound=Endpoint)
+
+
+@dataclass(frozen=True, slots=True)
+class Depends:
+    """Marks a parameter whose value a coroutine function computes from the request."""
+
+    dependency: Dependency
+
+
+@dataclass(frozen=True, slots=True)
+class RouteSpec:
+    """A declared route. `openapi_extra` is the result of `describe`."""
+
+    path: str
+    endpoint: Endpoint
+    methods: Collection[str]
+    openapi_extra: Mapping[str, Any] | None = None
+
+
+class Router:
+    """Collects the routes of one module."""
+
+    def __init__(self) -> None:
+        self.routes: list[RouteSpec] = []
+
+    def route(
+        self, methods: Collection[str], path: str, openapi_extra: Mapping[str, Any] | None = None
+    ) -> Callable[[EndpointT], EndpointT]:
+        """Return a decorator that adds a route."""
+
+        def add(endpoint: EndpointT) -> EndpointT:
+            self.routes.append(RouteSpec(path, endpoint, methods, openapi_extra))
+            return endpoint
+
+        return add
+
+    get = partialmethod(route, ("GET",))
+    head = partialmethod(route, ("HEAD",))
+    post = partialmethod(route, ("POST",))
+    put = partialmethod(route, ("PUT",))
+    delete = partialmethod(route, ("DELETE",))
+
+
+class AnyRouter(Protocol):
+    """A `Router`, or FastAPI's `APIRouter`, whose routes have the attributes of `RouteSpec`."""
+
+    @property
+    def routes(self) -> list[Any]:
+        """The routes, in the order of their declaration."""
+        ...
+
+
+class RouteModule(Protocol):
+    """A module that declares routes."""
+
+    @property
+    def router(self) -> AnyRouter:
+        """The module's routes."""
+        ...
+
+
+def find_dependency(parameter: inspect.Parameter) -> Dependency | None:
+    """Return the function that `Depends`, ours or FastAPI's, names for a parameter."""
+    markers = (parameter.default, *getattr(parameter.annotation, "__metadata__", ()))
+    return next((marker.dependency for marker in markers if hasattr(marker, "dependency")), None)

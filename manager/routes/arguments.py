@@ -1,0 +1,17 @@
+"""FastAPI dependencies that give routes the query and the body of a request."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+from fastapi import Depends
+
+from api.http.bodies import build_body_reader
+from api.http.query import Arguments, parse_query
+
+Query = Annotated[Arguments, Depends(parse_query)]
+
+
+def body(kind: type[Any], *, optional: bool = False) -> Any:
+    """Return the dependency that decodes a JSON body, as `api.http.bodies.body` does."""
+    return Depends(build_body_reader(kind, optional=optional))
