@@ -12,22 +12,29 @@ import asyncio
 import sqlite3
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import structlog
-from sqlalchemy import Connection, Engine, create_engine, event, text
-from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from api.errors import Internal
 from engine.adapters.disk_reserve import DiskReserve
-from engine.adapters.migrate import migrate
+from engine.adapters.schema import ensure_schema
 from engine.adapters.syncfs import sync_filesystems
 from engine.ports.records import SYNCED_KINDS, RecordChange, RecordKind
 
 log = structlog.get_logger(__name__)
 
-_BUSY_TIMEOUT_MS = 5_000
+_PRAGMAS = (
+    "busy_timeout = 5000",
+    "journal_mode = WAL",
+    "synchronous = NORMAL",
+    "wal_autocheckpoint = 2000",
+    "cache_size = -4000",
+)
+_SELECT = "SELECT key, document FROM records WHERE kind = ?"
 _UPSERT = (
     "INSERT INTO records (kind, key, document) VALUES (?, ?, ?) "
     "ON CONFLICT (kind, key) DO UPDATE SET document = excluded.document"
@@ -40,17 +47,17 @@ class DatabaseRecords:
 
     def __init__(
         self,
-        engine: Engine,
-        connection: Connection,
+        path: Path,
+        connection: sqlite3.Connection,
         executor: ThreadPoolExecutor,
         file_directories: Sequence[Path],
     ) -> None:
         self._file_directories = file_directories
         self._synchronous = "NORMAL"
-        self._engine = engine
+        self._path = path
         self._connection = connection
         self._executor = executor
-        self._reserve = DiskReserve(Path(f"{engine.url.database}-reserve"))
+        self._reserve = DiskReserve(Path(f"{path}-reserve"))
         self._pending_writes: list[tuple[Sequence[RecordChange], asyncio.Future[None]]] = []
         self._writer: asyncio.Task[None] | None = None
 
@@ -103,43 +110,38 @@ class DatabaseRecords:
 
     def _load(self, kind: RecordKind) -> dict[str, bytes]:
         try:
-            with self._connection.begin():
-                rows = self._connection.exec_driver_sql(
-                    "SELECT key, document FROM records WHERE kind = ?", (kind,)
-                )
-                return {key: bytes(document) for key, document in rows}
-        except SQLAlchemyError as error:
-            raise _translate_error(self._engine, error) from error
+            return dict(self._connection.execute(_SELECT, (kind,)))
+        except sqlite3.Error as error:
+            raise _translate_error(self._path, error) from error
 
     def _write(self, changes: Sequence[RecordChange]) -> None:
         """Commit the changes; if the disk is full, release the reserved space and retry."""
         try:
             try:
                 self._commit(changes)
-            except OperationalError as error:
+            except sqlite3.OperationalError as error:
                 if not (_is_disk_full(error) and self._reserve.release()):
                     raise
-                log.warning("records.disk_full", path=self._engine.url.database)
+                log.warning("records.disk_full", path=str(self._path))
                 self._commit(changes)
-        except SQLAlchemyError as error:
-            raise _translate_error(self._engine, error) from error
+        except sqlite3.Error as error:
+            raise _translate_error(self._path, error) from error
         self._reserve.allocate()
 
     def _commit(self, changes: Sequence[RecordChange]) -> None:
         """Commit the changes atomically; consecutive upserts or deletes share one statement."""
         synchronous = "FULL" if any(change.kind in SYNCED_KINDS for change in changes) else "NORMAL"
-        with self._connection.begin():
+        with self._connection:
             # SQLite begins the transaction at the first write, so the pragma is still allowed here.
             if synchronous != self._synchronous:
-                self._connection.exec_driver_sql(f"PRAGMA synchronous = {synchronous}")
+                self._connection.execute(f"PRAGMA synchronous = {synchronous}")
                 self._synchronous = synchronous
             for statement, rows in _group_statements(changes):
-                self._connection.exec_driver_sql(statement, rows)
+                self._connection.executemany(statement, rows)
 
     def _close(self) -> None:
         self._executor.shutdown(wait=True)
         self._connection.close()
-        self._engine.dispose()
 
 
 async def open_records(path: Path, file_directories: Sequence[Path] = ()) -> DatabaseRecords:
@@ -152,47 +154,40 @@ async def open_records(path: Path, file_directories: Sequence[Path] = ()) -> Dat
     """
     executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="records")
     try:
-        engine, connection = await asyncio.get_running_loop().run_in_executor(executor, _open, path)
+        connection = await asyncio.get_running_loop().run_in_executor(executor, _open, path)
     except BaseException:
         executor.shutdown(wait=False)
         raise
-    return DatabaseRecords(engine, connection, executor, file_directories)
+    return DatabaseRecords(path, connection, executor, file_directories)
 
 
-def _open(path: Path) -> tuple[Engine, Connection]:
-    # The connection is never used concurrently, so disable sqlite3's same-thread check, which
-    # would prevent closing it from another thread.
-    engine = create_engine(f"sqlite:///{path}", connect_args={"check_same_thread": False})
-    event.listen(engine, "connect", _set_pragmas)
+def _open(path: Path) -> sqlite3.Connection:
     try:
         path.parent.mkdir(mode=0o711, parents=True, exist_ok=True)
         path.touch(mode=0o600, exist_ok=True)
-        connection = engine.connect()
-        with connection.begin():
-            check_result = connection.execute(text("PRAGMA quick_check(1)")).scalar_one()
+        with ExitStack() as on_error:
+            connection = on_error.enter_context(closing(_connect(path)))
+            (check_result,) = connection.execute("PRAGMA quick_check(1)").fetchone()
             if check_result != "ok":
                 raise _corruption_error(path, str(check_result))
-            migrate(connection)
-    except Internal:
-        engine.dispose()
+            ensure_schema(connection, partial(_connect, path))
+            on_error.pop_all()
+    except (sqlite3.Error, OSError) as error:
+        raise _translate_error(path, error) from error
+    return connection
+
+
+def _connect(path: Path) -> sqlite3.Connection:
+    # The connection is never used concurrently, so disable sqlite3's same-thread check, which
+    # would prevent closing it from another thread.
+    connection = sqlite3.connect(path, check_same_thread=False)
+    try:
+        for pragma in _PRAGMAS:
+            connection.execute(f"PRAGMA {pragma}").fetchall()
+    except BaseException:
+        connection.close()
         raise
-    except (SQLAlchemyError, OSError) as error:
-        engine.dispose()
-        raise _translate_error(engine, error) from error
-    return engine, connection
-
-
-def _set_pragmas(connection: Any, _record: Any) -> None:
-    cursor = connection.cursor()
-    for pragma in (
-        f"busy_timeout = {_BUSY_TIMEOUT_MS}",
-        "journal_mode = WAL",
-        "synchronous = NORMAL",
-        "wal_autocheckpoint = 2000",
-        "cache_size = -4000",
-    ):
-        cursor.execute(f"PRAGMA {pragma}")
-    cursor.close()
+    return connection
 
 
 def _group_statements(changes: Sequence[RecordChange]) -> list[tuple[str, list[tuple[Any, ...]]]]:
@@ -218,11 +213,11 @@ def _resolve_future(committed: asyncio.Future[None], failure: Internal | None) -
         committed.set_exception(failure)
 
 
-def _is_disk_full(error: DBAPIError) -> bool:
-    return getattr(error.orig, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL
+def _is_disk_full(error: Exception) -> bool:
+    return getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL
 
 
-def _corruption_error(path: Path | str, detail: str) -> Internal:
+def _corruption_error(path: Path, detail: str) -> Internal:
     msg = (
         f"the engine's database {path} is damaged ({detail}). Nothing was changed: restore the "
         "file from a backup, or replace it with an empty file and delete its -wal and -shm files "
@@ -231,11 +226,10 @@ def _corruption_error(path: Path | str, detail: str) -> Internal:
     return Internal(msg)
 
 
-def _translate_error(engine: Engine, error: Exception) -> Internal:
-    path = engine.url.database or ""
-    reason = str(error.orig) if isinstance(error, DBAPIError) else str(error)
+def _translate_error(path: Path, error: Exception) -> Internal:
+    reason = str(error)
     if "malformed" in reason or "not a database" in reason:
         return _corruption_error(path, reason)
-    if isinstance(error, DBAPIError) and _is_disk_full(error):
+    if _is_disk_full(error):
         return Internal(f"no space left on device: the engine's database {path} cannot grow")
     return Internal(f"the engine's database {path} failed: {reason}")

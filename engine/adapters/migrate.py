@@ -1,14 +1,17 @@
 """Migrate the schema of engine.db to this release's version.
 
-To add a migration, append a function to `STEPS`. Never change a released step: existing databases
-may still need it.
+To add a migration, append a function to `STEPS`, and update schema.py. Never change a released
+step: existing databases may still need it.
 """
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Callable, Sequence
 
-from sqlalchemy import Connection, insert, inspect, select, update
+from sqlalchemy import Connection, create_engine, insert, inspect, select, update
+from sqlalchemy.exc import DBAPIError
+from sqlalchemy.pool import NullPool
 
 from api.errors import Internal
 from engine.adapters.tables import METADATA, RECORDS, SCHEMA
@@ -22,6 +25,15 @@ def _create_tables(connection: Connection) -> None:
 
 
 STEPS: Sequence[Step] = (_create_tables,)
+
+
+def migrate_file(connect: Callable[[], sqlite3.Connection]) -> None:
+    """Apply the outstanding steps in one transaction. Errors: as `migrate`; sqlite3.Error."""
+    try:
+        with create_engine("sqlite://", creator=connect, poolclass=NullPool).begin() as connection:
+            migrate(connection)
+    except DBAPIError as error:
+        raise sqlite3.DatabaseError(str(error.orig)) from error
 
 
 def migrate(connection: Connection, steps: Sequence[Step] = STEPS) -> int:

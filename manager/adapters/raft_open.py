@@ -23,10 +23,35 @@ from manager.core.raft.messages import Entry, EntryId
 from manager.ports.cipher import DecryptionFailed
 from manager.ports.raft_storage import LogDamaged, LogFailed, StoredLog, StoredSnapshot
 from process.atomic_files import fsync_paths
+from process.lazy_imports import lazy_imports
+
+with lazy_imports():
+    from manager.adapters import raft_tables
 
 FILE_VERSION: Final = 1
 """The number of migrations in raft_tables.py, which is imported only to apply them."""
 TABLE_NAMES: Final = frozenset({"schema", "state", "log", "snapshot", "piece"})
+CREATE_SCRIPT: Final = f"""
+BEGIN;
+CREATE TABLE schema (version INTEGER NOT NULL);
+CREATE TABLE state (
+    id INTEGER NOT NULL, payload BLOB NOT NULL, checksum INTEGER NOT NULL, PRIMARY KEY (id)
+);
+CREATE TABLE log (
+    position INTEGER NOT NULL, term INTEGER NOT NULL, kind INTEGER NOT NULL, payload BLOB NOT NULL,
+    checksum INTEGER NOT NULL, PRIMARY KEY (position)
+);
+CREATE TABLE snapshot (
+    handle INTEGER NOT NULL, payload BLOB NOT NULL, checksum INTEGER NOT NULL, PRIMARY KEY (handle)
+);
+CREATE TABLE piece (
+    handle INTEGER NOT NULL, number INTEGER NOT NULL, payload BLOB NOT NULL,
+    checksum INTEGER NOT NULL, PRIMARY KEY (handle, number)
+);
+INSERT INTO schema VALUES ({FILE_VERSION});
+COMMIT;
+"""  # noqa: S608 - the only value is a constant
+"""The SQL that SQLAlchemy generates for raft_tables.py; a test compares the two."""
 _SELECT_TABLES: Final = "SELECT name FROM sqlite_master WHERE type = 'table'"
 
 
@@ -52,8 +77,8 @@ def create_file(path: Path, codec: RecordCodec, raft_id: int) -> None:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         create_mark(_mark_path(path))
         path.touch(mode=0o600)
-        _migrate(path)
         with closing(connect(path, "rw")) as connection, connection:
+            connection.executescript(CREATE_SCRIPT)
             connection.execute(
                 "INSERT INTO state (id, payload, checksum) VALUES (1, ?, ?)",
                 codec.seal_state(StateRecord(raft_id=raft_id)),
@@ -92,17 +117,11 @@ def open_file(path: Path, codec: RecordCodec) -> tuple[RaftFile, StoredLog]:
         try:
             version, state, stored = _verify(path, codec, mark)
             if version < FILE_VERSION:
-                _migrate(path)
+                raft_tables.migrate(partial(connect, path, "rw"))
             return _open(path, codec, mark, state), stored
         except BaseException:
             mark.close()
             raise
-
-
-def _migrate(path: Path) -> None:
-    from manager.adapters.raft_tables import migrate  # noqa: PLC0415 - SQLAlchemy takes 13 MB
-
-    migrate(partial(connect, path, "rw"))
 
 
 def _verify(path: Path, codec: RecordCodec, mark: CommitMark) -> tuple[int, StateRecord, StoredLog]:

@@ -71,8 +71,8 @@ def _create_initial_tables(connection: Connection) -> None:
     METADATA.create_all(connection, tables=[STATE, LOG, SNAPSHOT, CHUNK])
 
 
-# Never change a released migration: existing files may still need it. A new one also raises
-# `FILE_VERSION` in raft_open.py.
+# Never change a released migration: existing files may still need it. A new one also changes
+# `FILE_VERSION` and `CREATE_SCRIPT` in raft_open.py.
 MIGRATIONS: Sequence[Callable[[Connection], None]] = (_create_initial_tables,)
 
 

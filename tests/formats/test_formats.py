@@ -7,7 +7,10 @@ removed, renamed or given another type. See docs/formats.md.
 from __future__ import annotations
 
 import re
+import sqlite3
 from collections.abc import Mapping
+from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -15,7 +18,9 @@ import pytest
 from agent.core.node_state import VERSION as NODE_VERSION
 from api import wire_version
 from api.formats import CLUSTER_SCHEMA, FILES
+from engine.adapters import schema as engine_schema
 from engine.adapters.migrate import STEPS as ENGINE_STEPS
+from engine.adapters.migrate import migrate_file
 from manager.adapters import raft_open, raft_tables
 from manager.core.store import additions
 from manager.core.store.migrate import SCHEMA
@@ -102,3 +107,20 @@ def test_docs_list_every_format_with_its_version() -> None:
 def test_raft_file_is_opened_with_the_version_and_tables_of_its_migrations() -> None:
     assert len(raft_tables.MIGRATIONS) == raft_open.FILE_VERSION
     assert raft_tables.METADATA.tables.keys() == raft_open.TABLE_NAMES
+
+
+@pytest.mark.parametrize(
+    ("script", "migrate"),
+    [(engine_schema.CREATE_SCRIPT, migrate_file), (raft_open.CREATE_SCRIPT, raft_tables.migrate)],
+    ids=["engine.db", "raft.db"],
+)
+def test_new_database_equals_the_result_of_all_migrations(tmp_path: Path, script, migrate) -> None:
+    def dump(path: Path) -> list[str]:
+        with closing(sqlite3.connect(path)) as connection:
+            return [re.sub(r"\s", "", statement) for statement in connection.iterdump()]
+
+    with closing(sqlite3.connect(tmp_path / "new.db")) as connection:
+        connection.executescript(script)
+    migrate(partial(sqlite3.connect, tmp_path / "migrated.db"))
+
+    assert dump(tmp_path / "new.db") == dump(tmp_path / "migrated.db")

@@ -1,0 +1,114 @@
+"""`python -m bench.footprint`: memory and start times of a node, beside dockerd's.
+
+Each round starts fresh daemons, creates a swarm, joins a second manager, and runs a container and a
+service. Prints the medians with their targets, and exits with 1 if a target is missed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import statistics
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from bench.servers import Reference
+from bench.swarm_measure import HEADER, Metric, Result
+from tests.integration.cluster.docker_host import DockerHost
+from tests.integration.cluster.host import Host, descendants
+from tests.integration.cluster.hosts import hosts_on_a_lan
+from tests.integration.cluster.swarm import init_swarm, join_token
+from tests.integration.node.images import busybox_archive
+
+START = Metric("first start, until /_ping", "s", max_value=0.5)
+IDLE = Metric("memory, idle", "MB", max_ratio=0.5)
+AFTER_RUN = Metric("memory after a load and a run", "MB")
+INIT = Metric("swarm init", "s", max_value=1.0)
+EMPTY_SWARM = Metric("memory, empty swarm", "MB", max_ratio=1.0)
+JOIN = Metric("a manager's join", "s", max_value=1.0)
+AFTER_SERVICE = Metric("memory after a service", "MB")
+
+# Both daemons finish some work in the background after a request.
+_SETTLE_S = 1.0
+_MAPPING = re.compile(
+    r"^\S+ \S+ (?P<offset>\S+) \S+ (?P<inode>\d+) .*?^Rss: +(?P<rss>\d+)"
+    r".*?^Anonymous: +(?P<anonymous>\d+)",
+    re.MULTILINE | re.DOTALL,
+)
+
+
+def measure_memory_mb(host: Host) -> float:
+    """Return the resident memory of the daemon and its children, with shared files counted once.
+
+    PSS would be lower, since this benchmark's own process maps many of the same libraries.
+    """
+    time.sleep(_SETTLE_S)
+    assert host.process is not None
+    anonymous_kb = 0
+    file_kb: dict[tuple[str, str], int] = defaultdict(int)
+    for pid in {host.process.pid, *descendants([host.process.pid])}:
+        for mapping in _MAPPING.finditer(Path(f"/proc/{pid}/smaps").read_text()):
+            anonymous_kb += int(mapping["anonymous"])
+            key = mapping["inode"], mapping["offset"]
+            file_kb[key] = max(file_kb[key], int(mapping["rss"]) - int(mapping["anonymous"]))
+    return (anonymous_kb + sum(file_kb.values())) / 1024
+
+
+def measure_time_s(operation: Callable[[], object]) -> float:
+    """Return how long an operation takes."""
+    start_s = time.perf_counter()
+    operation()
+    return time.perf_counter() - start_s
+
+
+def run_round(kind: type[Host]) -> Iterator[tuple[Metric, float]]:
+    """Take two new hosts through all cases."""
+    archive = busybox_archive()
+    with hosts_on_a_lan(2, kind) as (first, second):
+        yield START, measure_time_s(first.start)
+        yield IDLE, measure_memory_mb(first)
+        second.start()
+        second.docker("load", stdin=archive)
+        second.docker("run", "--rm", "busybox", "true")
+        yield AFTER_RUN, measure_memory_mb(second)
+
+        yield INIT, measure_time_s(lambda: init_swarm(first, "--advertise-addr", first.address))
+        yield EMPTY_SWARM, measure_memory_mb(first)
+        join = ("swarm", "join", "--token", join_token(first, "manager"), f"{first.address}:2377")
+        yield JOIN, measure_time_s(lambda: second.docker(*join))
+
+        first.docker("load", stdin=archive)
+        flags = ("--name=web", "--mode=global", "--publish=80", "--no-resolve-image")
+        first.docker("service", "create", "--update-monitor=1ms", *flags, "busybox", "httpd", "-f")
+        yield AFTER_SERVICE, measure_memory_mb(first)
+
+
+def main() -> int:
+    """Run the rounds; return 1 if a target is missed."""
+    parser = argparse.ArgumentParser(prog="bench.footprint", description=__doc__)
+    parser.add_argument("--alone", action="store_true", help="measure only Skep")
+    parser.add_argument("--rounds", type=int, default=3)
+    options = parser.parse_args()
+    kinds: dict[str, type[Host]] = {"skep": Host}
+    if not options.alone and Reference.is_installed():
+        kinds["dockerd"] = DockerHost
+    samples: dict[Metric, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
+    for _ in range(options.rounds):
+        for name, kind in kinds.items():
+            for metric, value in run_round(kind):
+                samples[metric][name].append(value)
+    load = os.getloadavg()[0]
+    results = [
+        Result(metric, {name: statistics.median(values) for name, values in by_name.items()}, load)
+        for metric, by_name in samples.items()
+    ]
+    print(HEADER, *(result.line() for result in results), sep="\n")
+    return int(any(result.misses() for result in results))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
