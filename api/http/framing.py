@@ -23,6 +23,7 @@ from uvicorn.config import Config
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 from uvicorn.server import ServerState
 
+from api.http.chunks import ChunkScanner
 from api.http.hangup import HangupWatch
 from api.http.header_case import CanonicalHeaderTransport
 from api.http.hijack import CONNECTION_EXTENSION
@@ -31,6 +32,7 @@ from api.http.raw_stream import RawStream
 from api.http.request_runner import RequestRunner
 
 HEAD_LIMIT_BYTES = 64 << 10
+# More than the event loop reads at once, so that an upload does not pause after each read.
 READ_AHEAD_LIMIT_BYTES = 256 << 10
 # How much of a request body is still read after the response has been sent.
 DRAIN_LIMIT_BYTES = 1 << 20
@@ -42,7 +44,6 @@ HEAD_TIMEOUT_S = 300.0
 _ASGI_VERSIONS = {"version": "3.0", "spec_version": "2.3"}
 _END_OF_HEAD = b"\r\n\r\n"
 _HEAD_TOO_LARGE = "431 Request Header Fields Too Large"
-_LAST_CHUNK = b"0\r\n\r\n"
 # Since API 1.53, gRPC clients may open a connection directly with the HTTP/2 preface.
 HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\n"
 _GRPC_UPGRADE_REQUEST = b"POST /grpc HTTP/1.1\r\nConnection: Upgrade\r\n\r\n"
@@ -62,6 +63,8 @@ class RequestPhase(Enum):
 class FramingProtocol(HttpToolsProtocol):
     """uvicorn's HTTP/1.1 protocol, serving one request at a time, with half-close."""
 
+    _chunks: ChunkScanner  # set for each chunked body
+
     def __init__(
         self,
         config: Config,
@@ -79,6 +82,7 @@ class FramingProtocol(HttpToolsProtocol):
         self._framing_bytes = 0
         self._is_chunked = False
         self._is_request_complete = False
+        self._body_parts: list[bytes] = []
         self._read_ahead = bytearray()
         self._eof = False
         self._has_http2_preface = False
@@ -175,9 +179,9 @@ class FramingProtocol(HttpToolsProtocol):
         self._runner.start(self.cycle)
 
     def on_body(self, body: bytes) -> None:
-        """Pass a part of the body to the application."""
+        """Collect a part of the body, for `_deliver_body`."""
         self._framing_bytes = 0
-        super().on_body(body)
+        self._body_parts.append(body)
 
     def on_message_complete(self) -> None:
         """Record that the parser has reached the end of the request."""
@@ -277,7 +281,7 @@ class FramingProtocol(HttpToolsProtocol):
         if self._is_request_complete:
             self._finish_request()
         elif self._is_chunked:
-            self.phase = RequestPhase.CHUNKED_BODY
+            self.phase, self._chunks = RequestPhase.CHUNKED_BODY, ChunkScanner()
         elif self._remaining_body_bytes:
             self.phase = RequestPhase.SIZED_BODY
         else:
@@ -296,8 +300,7 @@ class FramingProtocol(HttpToolsProtocol):
 
     def _consume_chunked(self, data: bytes) -> bytes:
         """Feed the parser only up to a possible end of the body, and never any bytes after it."""
-        end = data.find(_LAST_CHUNK)
-        cut = len(data) if end < 0 else end + len(_LAST_CHUNK)
+        cut = self._chunks.find_end(data)
         self._framing_bytes += cut
         self._feed(data[:cut] if cut < len(data) else data)
         if self._is_request_complete:
@@ -323,6 +326,18 @@ class FramingProtocol(HttpToolsProtocol):
             self.parser.feed_data(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):
             self._reject("400 Bad Request")
+        if self._body_parts:
+            self._deliver_body()
+
+    def _deliver_body(self) -> None:
+        """Pass the parsed parts to the application, with one copy; uvicorn would make three."""
+        parts, self._body_parts = self._body_parts, []
+        cycle = self.cycle
+        if not cycle.response_complete:
+            cycle.body = b"".join([cycle.body, *parts])  # type: ignore[assignment] # uvicorn only reads it
+            if len(cycle.body) > READ_AHEAD_LIMIT_BYTES:
+                self.flow.pause_reading()
+            cycle.message_event.set()
 
     def _reject(self, status: str) -> None:
         """Respond to invalid HTTP in plain text, and close the connection."""
