@@ -1,23 +1,23 @@
 """Read and write a container's rootfs for `docker cp`, `export`, `diff` and `commit`.
 
 All access happens inside a chroot, so that symlinks cannot escape the rootfs. Small jobs run in a
-thread; larger jobs run in a worker process (`engine/adapters/trees/worker.py`).
+thread; larger jobs run in a worker process (`archive_worker.py`).
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import errno
 import os
 import stat
-from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncIterator, Callable
+from contextlib import aclosing
 from typing import TypeVar
 
 from api.errors import Conflict, Internal, InvalidArgument, NoSpaceLeft, SkepError
 from engine.adapters.mounts import unshare_working_directory
 from engine.adapters.own_thread import run_in_new_thread
+from engine.adapters.runtime.archive_worker import ArchiveWorker
 from engine.adapters.runtime.mount_namespace import ContainerGone, RootfsHandle, open_rootfs
 from engine.adapters.runtime.rootfs import RootfsFiles
 from engine.adapters.trees.changes import ChangeScanner, pack_changes
@@ -26,11 +26,7 @@ from engine.adapters.trees.pack import Packer
 from engine.adapters.trees.tarwriter import MemoryTarWriter, SizeLimitExceeded
 from engine.adapters.trees.worker import NAMESPACE_PREFIX, chroot_into, format_error
 from engine.adapters.unpacking.source import StreamSource, detect_compression
-from engine.adapters.worker_launcher import (
-    find_package_path,
-    parse_worker_error,
-    worker_command,
-)
+from engine.adapters.worker_launcher import find_package_path
 from engine.core.containers.container_path import NotADirectoryPath, PathNotFound, TargetReadOnly
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.archiver import (
@@ -43,18 +39,12 @@ from engine.ports.archiver import (
     RunningRootfs,
     StoppedRootfs,
 )
-from process.streams import send
-from process.tasks import run_to_completion
 
 Result = TypeVar("Result")
 
-_CHUNK_BYTES = 1 << 20
 # Copies within these limits take milliseconds, and need no worker process.
 _MAX_THREAD_BYTES = 512 << 10
 _MAX_THREAD_ENTRIES = 500
-# Clients send chunks of 32 KiB; batching them wakes the worker less often.
-_WRITE_BATCH_BYTES = 256 << 10
-_KILL_TIMEOUT_S = 10.0
 _CHANGES_TIMEOUT_S = 600.0
 
 
@@ -78,14 +68,14 @@ class ChrootArchiver:
         )
         if content is None:
             args = _format_id_maps(view.ids), str(handle.root), path, name
-            return info, await _stream_worker(handle, "pack", *args)
+            return info, _stream_worker(handle, "pack", *args)
         handle.close()
         return info, _MemoryChunks(content)
 
     async def pack_rootfs(self, view: RootfsView) -> ByteStream:
         """Return a tar of the whole rootfs."""
         handle, _ = await self._run_in_rootfs(view, "/", lambda: None)
-        return await _stream_worker(handle, "tree", _format_id_maps(view.ids), str(handle.root))
+        return _stream_worker(handle, "tree", _format_id_maps(view.ids), str(handle.root))
 
     async def extract(
         self, view: RootfsView, request: ExtractRequest, chunks: AsyncIterator[bytes]
@@ -120,23 +110,20 @@ class ChrootArchiver:
         try:
             owner = "{}:{}".format(*request.owner) if request.owner else ""
             namespace = "" if handle.user is None else f"{NAMESPACE_PREFIX}{handle.user}"
-            process = await _start_worker(
-                handle, "place", namespace or _format_id_maps(view.ids), str(handle.root),
-                request.path, "1" if request.no_overwrite_dir_non_dir else "0", owner,
-                self._zstd_path, stdin=PIPE,
+            worker = ArchiveWorker(
+                "place", namespace or _format_id_maps(view.ids), str(handle.root), request.path,
+                "1" if request.no_overwrite_dir_non_dir else "0", owner, self._zstd_path,
+                descriptors=handle.inherited,
             )  # fmt: skip
-            try:
-                await _write_stdin(process, chunks)
-                return await _wait_for_error(process)
-            except BaseException:
-                await run_to_completion(_kill(process))
-                raise
+            async with aclosing(worker):
+                await worker.write_all(chunks)
+                return await worker.wait()
         finally:
             handle.close()
 
     async def changes(self, layers: LayerPaths) -> list[FileChange]:
         """Return the changes of the writable layer against the lower layers, parents first."""
-        chunks = await _stream_worker(None, "changes", *_format_layer_arguments(layers))
+        chunks = _WorkerOutput(ArchiveWorker("changes", *_format_layer_arguments(layers)), None)
         try:
             async with asyncio.timeout(_CHANGES_TIMEOUT_S):
                 output = b"".join([chunk async for chunk in chunks])
@@ -152,17 +139,9 @@ class ChrootArchiver:
         is_written = await run_in_new_thread(lambda: _write_small_layer(layers, file))
         if is_written:
             return
-        process = await _start_worker(
-            None,
-            "layer",
-            _format_id_maps(layers.ids),
-            *_format_layer_arguments(layers),
-            stdout=file,
-        )
-        try:
-            error_message = await _wait_for_error(process)
-        finally:
-            await run_to_completion(_kill(process))
+        arguments = _format_id_maps(layers.ids), *_format_layer_arguments(layers)
+        async with aclosing(ArchiveWorker("layer", *arguments, output=file)) as worker:
+            error_message = await worker.wait()
         if error_message is not None:
             if error_message.splitlines()[-1].startswith("space "):
                 raise NoSpaceLeft("the data root is too full to store the image")
@@ -221,19 +200,17 @@ class _MemoryChunks:
 class _WorkerOutput:
     """The stdout of a worker; closing it kills the worker and releases the mounts."""
 
-    def __init__(self, process: Process, handle: RootfsHandle | None) -> None:
-        self._process = process
+    def __init__(self, worker: ArchiveWorker, handle: RootfsHandle | None) -> None:
+        self._worker = worker
         self._handle = handle
 
     def __aiter__(self) -> _WorkerOutput:
         return self
 
     async def __anext__(self) -> bytes:
-        assert self._process.stdout is not None
-        chunk = await self._process.stdout.read(_CHUNK_BYTES)
-        if chunk:
+        if chunk := await self._worker.read():
             return chunk
-        error_message = await _wait_for_error(self._process)
+        error_message = await self._worker.wait()
         await self.aclose()
         if error_message is not None:
             raise _translate_worker_error(error_message, "")
@@ -242,70 +219,19 @@ class _WorkerOutput:
     async def aclose(self) -> None:
         """Kill the worker, unless it has exited."""
         try:
-            await run_to_completion(_kill(self._process))
+            await self._worker.aclose()
         finally:
             if self._handle is not None:
                 handle, self._handle = self._handle, None
                 handle.close()
 
 
-async def _stream_worker(handle: RootfsHandle | None, *args: str) -> ByteStream:
+def _stream_worker(handle: RootfsHandle, *args: str) -> ByteStream:
     try:
-        return _WorkerOutput(await _start_worker(handle, *args), handle)
+        return _WorkerOutput(ArchiveWorker(*args, descriptors=handle.inherited), handle)
     except BaseException:
-        if handle is not None:
-            handle.close()
+        handle.close()
         raise
-
-
-async def _start_worker(
-    handle: RootfsHandle | None, *args: str, stdin: int = DEVNULL, stdout: int = PIPE
-) -> Process:
-    descriptors = (handle.root, handle.user) if handle is not None else ()
-    pass_fds = [descriptor for descriptor in descriptors if descriptor is not None]
-    try:
-        return await asyncio.create_subprocess_exec(
-            *worker_command("archive", *args),
-            stdin=stdin, stdout=stdout, stderr=PIPE, pass_fds=pass_fds, limit=2 * _CHUNK_BYTES,
-        )  # fmt: skip
-    except OSError as error:
-        raise Internal(f"cannot start the archive worker: {error}") from error
-
-
-async def _write_stdin(process: Process, chunks: AsyncIterator[bytes]) -> None:
-    """Send the tar to the worker; if it exits early, its stderr has the reason."""
-    assert process.stdin is not None
-    buffer: list[bytes] = []
-    size = 0
-    try:
-        async for chunk in chunks:
-            buffer.append(chunk)
-            size += len(chunk)
-            if size >= _WRITE_BATCH_BYTES:
-                await send(process.stdin, *buffer)
-                buffer, size = [], 0
-        await send(process.stdin, *buffer)
-    except (BrokenPipeError, ConnectionResetError):
-        return
-    finally:
-        process.stdin.close()
-
-
-async def _wait_for_error(process: Process) -> str | None:
-    """Wait for a worker to exit; return its error, or None on success."""
-    assert process.stderr is not None
-    stderr = await process.stderr.read(1 << 16)
-    return None if await process.wait() == 0 else parse_worker_error(stderr).strip()
-
-
-async def _kill(process: Process) -> None:
-    if process.returncode is not None:
-        return
-    with contextlib.suppress(ProcessLookupError):
-        process.kill()
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(_KILL_TIMEOUT_S):
-            await process.wait()
 
 
 def _lstat(path: str) -> FileInfo:

@@ -37,6 +37,11 @@ class RootfsHandle:
     namespace: int
     user: int | None = None
 
+    @property
+    def inherited(self) -> list[int]:
+        """The descriptors that a worker process needs to enter the rootfs."""
+        return [self.root] if self.user is None else [self.root, self.user]
+
     def close(self) -> None:
         """Release the mounts."""
         os.close(self.root)

@@ -94,15 +94,18 @@ def _extract(ids: str, root: str, path: str, no_overwrite: str, owner: str, zstd
     head = b""  # the longest compression magic number (xz) has 6 bytes
     while len(head) < 6 and (more := os.read(0, source.CHUNK_BYTES)):
         head += more
-    source.load_decompressor(source.detect_compression(head), zstd_path)
+    compression = source.detect_compression(head)
+    source.load_decompressor(compression, zstd_path)
     resource.setrlimit(resource.RLIMIT_DATA, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
     if ids.startswith(NAMESPACE_PREFIX):
         _enter_user_namespace(int(ids.removeprefix(NAMESPACE_PREFIX)))
         ids = ""
     chroot_into(int(root))
     buffered = iter((head,))
-    chunks = source.decompress_stream(
-        lambda count: next(buffered, b"") or os.read(0, count), zstd_path
+    chunks = (
+        source.decompress_stream(lambda count: next(buffered, b"") or os.read(0, count), zstd_path)
+        if compression
+        else source.read_in_place(0, head)
     )
     uid, colon, gid = owner.partition(":")
     extract(

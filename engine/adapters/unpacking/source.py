@@ -74,9 +74,12 @@ class MappedFileSource:
 
 
 class StreamSource:
-    """A tar stream that is read in chunks. If `digest` is given, it hashes every byte."""
+    """A tar stream that is read in chunks. If `digest` is given, it hashes every byte.
 
-    def __init__(self, chunks: Iterator[bytes], digest: _Hash | None = None) -> None:
+    A chunk is not used after the next has been requested, so all may share one buffer.
+    """
+
+    def __init__(self, chunks: Iterator[bytes | memoryview], digest: _Hash | None = None) -> None:
         self._chunks = chunks
         self._hash = digest
         self._chunk = memoryview(b"")
@@ -93,7 +96,7 @@ class StreamSource:
         """Return `count` bytes, or fewer at the end."""
         if len(self._chunk) >= count:
             return self._take(count).tobytes()
-        return b"".join(self._take_slices(count))
+        return b"".join(map(bytes, self._take_slices(count)))
 
     def skip(self, count: int) -> None:
         """Skip `count` bytes."""
@@ -142,6 +145,17 @@ class StreamSource:
                 self._chunk = memoryview(chunk)
                 return True
         return False
+
+
+def read_in_place(fd: int, head: bytes) -> Iterator[bytes | memoryview]:
+    """Yield `head`, then a descriptor's data. Each chunk overwrites the previous one.
+
+    A new buffer for each read would cost more in page faults than the read itself.
+    """
+    yield head
+    buffer = memoryview(bytearray(CHUNK_BYTES))
+    while count := os.readv(fd, [buffer]):
+        yield buffer[:count]
 
 
 def detect_compression(head: bytes) -> str:
