@@ -10,14 +10,14 @@ from contextlib import ExitStack
 
 from bench.api import Connection
 from bench.build_cases import BuildCases
-from bench.cases import MEMORY_CASES, READ_CASES, RUN_CASES, SLEEP, STREAM_CASES
+from bench.cases import MEMORY_CASES, READ_CASES, RESTART_CASES, RUN_CASES, SLEEP, STREAM_CASES
 from bench.file_cases import FileCases
 from bench.image_cases import LoadCases
 from bench.listing_cases import ListingCases
 from bench.measure import Case, Result, measure, render
 from bench.network_cases import NetworkCases
 from bench.registry_cases import RegistryCases
-from bench.servers import Reference, Server, Skep
+from bench.servers import Reference, Server, Skep, add_runtime_option
 from tests.integration.node.images import busybox_archive
 
 
@@ -25,7 +25,7 @@ def main() -> int:
     """Start the daemons, run the cases, print the table; 1 when a target is missed."""
     options = _parse_args()
     with ExitStack() as stack:
-        servers = _start(stack, alone=options.alone)
+        servers = _start(stack, options.daemon_flags, alone=options.alone)
         results = list(_run(_select_cases(stack, options.only), servers, options.rounds))
     print("\n" + render(results))
     return int(any(result.meets_target() is False for result in results))
@@ -33,18 +33,19 @@ def main() -> int:
 
 def _parse_args() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench", description=__doc__)
-    parser.add_argument("--only", default="", help="run the cases whose name contains this text")
+    parser.add_argument("--only", default="", help="comma-separated groups, or texts in case names")
     parser.add_argument("--rounds", type=int, help="override the number of rounds of every case")
     parser.add_argument("--alone", action="store_true", help="measure only Skep")
+    add_runtime_option(parser)
     return parser.parse_args()
 
 
-def _start(stack: ExitStack, *, alone: bool) -> list[Server]:
+def _start(stack: ExitStack, flags: Sequence[str], *, alone: bool) -> list[Server]:
     if os.geteuid() != 0:
         sys.exit("bench needs root")
-    daemons: list[Skep | Reference] = [Skep()]
+    daemons: list[Skep | Reference] = [Skep(flags)]
     if not alone and Reference.is_installed():
-        daemons.append(Reference())
+        daemons.append(Reference(flags=flags))
     servers = []
     for daemon in daemons:
         stack.callback(daemon.stop)
@@ -71,9 +72,11 @@ def _select_cases(stack: ExitStack, only: str) -> Sequence[tuple[str, list[Case]
         ("files", files.cases()),
         ("images", [*load.cases(), *registry.cases()]),
         ("builds", BuildCases().cases()),
+        ("restart", RESTART_CASES),  # last, because dockerd stops its containers
     ]
+    texts = only.split(",")
     return [
-        (name, [case for case in cases if only in case.name or only == name])
+        (name, [case for case in cases if name in texts or any(t in case.name for t in texts)])
         for name, cases in groups
     ]
 

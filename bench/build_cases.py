@@ -1,17 +1,22 @@
-"""Benchmark `POST /build` of a twelve-step Dockerfile, uncached and fully cached."""
+"""Benchmark builds of a twelve-step Dockerfile: by `POST /build`, and by `docker build`."""
 
 from __future__ import annotations
 
 import io
 import itertools
 import json
+import os
+import subprocess
 import tarfile
+import tempfile
+from pathlib import Path
 
 from bench.api import Connection
 from bench.builds.steps import twelve_steps
 from bench.cases import seconds
 from bench.measure import Case
 from bench.servers import Server
+from tests.docker_plugins import CONFIGS
 
 
 class BuildCases:
@@ -22,16 +27,31 @@ class BuildCases:
 
     def cases(self) -> list[Case]:
         """Return the cases."""
-        return [
+        cases = [
             Case("build, 12 steps", "ms", "lower", 0.5, self._uncached, 5),
             Case("build, 12 steps cached", "ms", "lower", 0.5, self._cached, 9),
         ]
+        if CONFIGS:
+            cases.append(Case("docker build, cached", "ms", "lower", 0.5, _cached_with_buildx, 9))
+        return cases
 
     def _uncached(self, server: Server) -> float:
         return _build(server, f"{server.name} {next(self._numbers)}")
 
     def _cached(self, server: Server) -> float:
         return _build(server, "cached")
+
+
+def _cached_with_buildx(server: Server) -> float:
+    """Time `docker build`, with the start of the buildx plugin; the warm-up fills the cache."""
+    with tempfile.TemporaryDirectory() as directory:
+        for name, content in _files(twelve_steps("buildx")).items():
+            Path(directory, name).write_bytes(content)
+        command = ["docker", "-H", server.url, "build", "-t", "built", directory]
+        environment = {**os.environ, "DOCKER_CONFIG": str(CONFIGS[-1])}
+        return 1000 * seconds(
+            lambda: subprocess.run(command, env=environment, capture_output=True, check=True)
+        )
 
 
 def _build(server: Server, cache_buster: str) -> float:
@@ -51,11 +71,15 @@ def _build(server: Server, cache_buster: str) -> float:
     return elapsed
 
 
-def _context(dockerfile: str) -> bytes:
+def _files(dockerfile: str) -> dict[str, bytes]:
     files = {f"f{number}": b"%d\n" % number * 100 for number in range(100)}
+    return {**files, "Dockerfile": dockerfile.encode()}
+
+
+def _context(dockerfile: str) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as tar:
-        for name, content in {**files, "Dockerfile": dockerfile.encode()}.items():
+        for name, content in _files(dockerfile).items():
             entry = tarfile.TarInfo(name)
             entry.size = len(content)
             tar.addfile(entry, io.BytesIO(content))

@@ -69,6 +69,28 @@ def _exec_cli(server: Server) -> float:
     return 1000 * seconds(lambda: server.docker("exec", ref, "true"))
 
 
+def _first_inspect(server: Server) -> float:
+    """Time the first inspect of a container that has just started."""
+    api = Connection(server.socket)
+    ref = _create(api, HostConfig={"NetworkMode": "none"})
+    api.call("POST", f"/containers/{ref}/start")
+    elapsed_ms = _time_inspect(server, ref)
+    api.call("DELETE", f"/containers/{ref}?force=1")
+    return elapsed_ms
+
+
+def _inspect_after_restart(server: Server) -> float:
+    """Time a daemon's first request other than a ping: the inspect of a stopped container."""
+    ref = _create(Connection(server.socket))
+    server.restart()
+    return _time_inspect(server, ref)
+
+
+def _time_inspect(server: Server, ref: str) -> float:
+    """Return the milliseconds of one inspect on a new connection, as the docker CLI makes it."""
+    return 1000 * seconds(lambda: Getter(server.socket, f"/containers/{ref}/json").get())
+
+
 _running_ids: dict[str, str] = {}
 
 
@@ -219,15 +241,17 @@ def _memory_container(server: Server) -> float:
 
 
 RUN_CASES = [
-    Case("run --rm none", "ms", "lower", 0.7, _run_rm("--network", "none"), 15),
-    Case("run --rm bridge", "ms", "lower", 0.7, _run_rm(), 15),
+    Case("run --rm none", "ms", "lower", 0.25, _run_rm("--network", "none"), 15),
+    Case("run --rm bridge", "ms", "lower", 0.18, _run_rm(), 15),
     Case("run --rm host", "ms", "lower", 0.7, _run_rm("--network", "host"), 15),
     Case("run --rm -p", "ms", "lower", 0.7, _run_rm("-p", "80"), 15),
     Case("create start wait rm", "ms", "lower", 0.7, _cycle, 15),
-    Case("exec (API)", "ms", "lower", 0.8, _exec_api, 15),
-    Case("exec (CLI)", "ms", "lower", 0.8, _exec_cli, 15),
+    Case("exec (API)", "ms", "lower", 0.5, _exec_api, 15),
+    Case("exec (CLI)", "ms", "lower", 0.5, _exec_cli, 15),
+    Case("first inspect", "ms", "lower", 1.0, _first_inspect, 15),
     Case("100 up, 16 parallel", "s", "lower", 0.7, _up_100, 3),
 ]
+RESTART_CASES = [Case("inspect after a restart", "ms", "lower", 1.0, _inspect_after_restart, 3)]
 MEMORY_CASES = [
     Case("memory of the daemon", "MB", "lower", 1.0, _memory_daemon, 1),
     Case("memory per container", "MB", "lower", 0.15, _memory_container, 3),

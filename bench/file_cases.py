@@ -1,4 +1,4 @@
-"""Benchmark `docker cp` with one large file, many small files, and one small file."""
+"""Benchmark `docker cp` with a tree, one large file, many small files, and one small file."""
 
 from __future__ import annotations
 
@@ -14,7 +14,12 @@ from bench.measure import Case
 from bench.servers import Server
 
 LARGE_BYTES = 100 << 20
-MANY = 3000
+# The sizes of the files of each directory. The tree has 200 MB: most files are small, and most
+# bytes are in large files, as in an application with its dependencies.
+_DIRECTORIES = {
+    "many": [2000] * 3000,
+    "tree": [4 << 10] * 1280 + [64 << 10] * 560 + [1 << 20] * 80 + [20 << 20] * 4,
+}
 
 
 class FileCases:
@@ -27,6 +32,7 @@ class FileCases:
     def cases(self) -> list[Case]:
         """Return the cases."""
         return [
+            Case("cp in, tree of 200 MB", "ms", "lower", 0.7, self._copy_in("tree"), 5),
             Case("cp in, 100 MB", "ms", "lower", 1.0, self._copy_in("large"), 5),
             Case("cp out, 100 MB", "ms", "lower", 1.0, self._copy_out("large"), 5),
             Case("cp in, 3,000 files", "ms", "lower", 1.0, self._copy_in("many"), 3),
@@ -75,11 +81,11 @@ class FileCases:
         source = self._root / name
         if source.exists():
             return source
-        if name == "many":
-            for number in range(MANY):
+        if name in _DIRECTORIES:
+            for number, size in enumerate(_DIRECTORIES[name]):
                 file = source / f"{number // 50}" / f"{number}"
                 file.parent.mkdir(parents=True, exist_ok=True)
-                file.write_bytes(os.urandom(2000))
+                file.write_bytes(os.urandom(size))
         else:
             source.write_bytes(os.urandom(LARGE_BYTES if name == "large" else 2000))
         return source

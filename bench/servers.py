@@ -1,19 +1,41 @@
-"""The daemons under test: Skep, and Debian's dockerd if it is installed."""
+"""The daemons under test: Skep, and Debian's newest dockerd if it has been unpacked."""
 
 from __future__ import annotations
 
+import argparse
 import os
 import secrets
 import shutil
 import signal
 import subprocess
 import tempfile
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.integration.cluster.docker_host import REFERENCE_DIRECTORY, path_with
+from tests.integration.cluster.docker_host import REFERENCE_DIRECTORY, find_dockerd, path_with
 from tests.integration.node.conftest import new_node
-from tests.integration.node.node import Node, wait_until
+from tests.integration.node.node import Node, answers_ping, wait_until
+
+
+def add_runtime_option(parser: argparse.ArgumentParser) -> None:
+    """Add `--runtime`, whose value is the list of flags that select it in both daemons."""
+    parser.add_argument(
+        "--runtime",
+        dest="daemon_flags",
+        metavar="NAME",
+        type=_to_runtime_flags,
+        default=[],
+        help="the OCI runtime of both daemons, such as crun; by default runc",
+    )
+
+
+def _to_runtime_flags(name: str) -> list[str]:
+    path = shutil.which(name)
+    if path is None:
+        raise argparse.ArgumentTypeError(f"{name} is not installed")
+    # A name of its own, since dockerd reserves the name runc.
+    return ["--add-runtime", f"measured={path}", "--default-runtime", "measured"]
 
 
 @dataclass
@@ -24,6 +46,7 @@ class Server:
     url: str
     marker: str
     pid: int
+    restart: Callable[[], None]
 
     @property
     def socket(self) -> str:
@@ -50,25 +73,32 @@ class Server:
 class Skep:
     """A Skep daemon with temporary directories."""
 
-    def __init__(self) -> None:
-        self._node: Node = new_node()
+    def __init__(self, flags: Sequence[str] = ()) -> None:
+        self._node: Node = new_node(*flags)
+        self._server = Server("skep", self._node.url, str(self._node.root), 0, self._restart)
 
     def start(self) -> Server:
         """Start the daemon."""
         self._node.start()
         assert self._node.process is not None
-        return Server("skep", self._node.url, str(self._node.root), self._node.process.pid)
+        self._server.pid = self._node.process.pid
+        return self._server
 
     def stop(self) -> None:
         """Stop the daemon and remove its state."""
         self._node.destroy()
 
+    def _restart(self) -> None:
+        self._node.stop()
+        self.start()
+
 
 class Reference:
-    """Debian's dockerd: unpacked by packaging/other_builders.sh, or else on the PATH."""
+    """Debian's dockerd, as packaging/other_builders.sh unpacks it."""
 
-    def __init__(self, directory: Path = REFERENCE_DIRECTORY) -> None:
-        self._path = path_with(directory)
+    def __init__(self, directory: Path = REFERENCE_DIRECTORY, flags: Sequence[str] = ()) -> None:
+        self._directory = directory
+        self._flags = flags
         self._root = Path(tempfile.mkdtemp(prefix="skep-reference-"))
         # Concurrent runs each need their own bridge and subnet.
         number = secrets.randbelow(250)
@@ -76,11 +106,13 @@ class Reference:
         self._address = f"10.213.{number}.1/24"
         self._process: subprocess.Popen[bytes] | None = None
         self._tables_before: set[str] = set()
+        url = f"unix://{self._root}/docker.sock"
+        self._server = Server("dockerd", url, str(self._root), 0, self._restart)
 
     @classmethod
     def is_installed(cls) -> bool:
         """Return whether there is a dockerd to compare with."""
-        return shutil.which("dockerd", path=path_with(REFERENCE_DIRECTORY)) is not None
+        return find_dockerd(REFERENCE_DIRECTORY) is not None
 
     def start(self) -> Server:
         """Start dockerd with its own bridge."""
@@ -89,31 +121,12 @@ class Reference:
         subprocess.run(["ip", "link", "add", bridge, "type", "bridge"], check=True)
         subprocess.run(["ip", "addr", "add", self._address, "dev", bridge], check=True)
         subprocess.run(["ip", "link", "set", bridge, "up"], check=True)
-        socket = self._root / "docker.sock"
-        dockerd = shutil.which("dockerd", path=self._path)
-        assert dockerd is not None
-        with (self._root / "log").open("wb") as log:
-            self._process = subprocess.Popen(
-                [
-                    dockerd,
-                    "-H", f"unix://{socket}",
-                    "--data-root", str(self._root / "data"),
-                    "--exec-root", str(self._root / "exec"),
-                    "--pidfile", str(self._root / "docker.pid"),
-                    "--bridge", bridge,
-                ],
-                stdout=log, stderr=log, env={**os.environ, "PATH": self._path},
-            )  # fmt: skip
-        wait_until(socket.exists, "dockerd's socket", 60)
-        server = Server("dockerd", f"unix://{socket}", str(self._root), self._process.pid)
-        wait_until(lambda: bool(server.docker("version")), "dockerd to answer", 60)
-        return server
+        self._launch()
+        return self._server
 
     def stop(self) -> None:
         """Stop dockerd and remove its state."""
-        if self._process is not None:
-            self._process.send_signal(signal.SIGTERM)
-            self._process.wait(60)
+        self._terminate()
         # dockerd leaves its rules and the bridge of swarm mode behind
         for table in _tables() - self._tables_before:
             if table in {"ip nat", "ip filter", "ip raw", "ip6 nat", "ip6 filter", "ip6 raw"}:
@@ -125,6 +138,34 @@ class Reference:
             if mount_point.startswith(f"{self._root}/"):
                 subprocess.run(["umount", "-l", mount_point], check=False)
         shutil.rmtree(self._root, ignore_errors=True)
+
+    def _launch(self) -> None:
+        dockerd = find_dockerd(self._directory)
+        assert dockerd is not None, f"packaging/other_builders.sh unpacks {self._directory}"
+        with (self._root / "log").open("ab") as log:
+            self._process = subprocess.Popen(
+                [
+                    dockerd,
+                    "-H", self._server.url,
+                    "--data-root", str(self._root / "data"),
+                    "--exec-root", str(self._root / "exec"),
+                    "--pidfile", str(self._root / "docker.pid"),
+                    "--bridge", self._bridge,
+                    *self._flags,
+                ],
+                stdout=log, stderr=log, env={**os.environ, "PATH": path_with(self._directory)},
+            )  # fmt: skip
+        self._server.pid = self._process.pid
+        wait_until(lambda: answers_ping(Path(self._server.socket)), "dockerd to answer", 60)
+
+    def _terminate(self) -> None:
+        if self._process is not None:
+            self._process.send_signal(signal.SIGTERM)
+            self._process.wait(60)
+
+    def _restart(self) -> None:
+        self._terminate()
+        self._launch()
 
 
 def _tables() -> set[str]:

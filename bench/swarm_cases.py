@@ -86,7 +86,7 @@ def add_secret(swarm: Swarm) -> tuple[float]:
 
 def _scale_metrics(topology: str) -> tuple[Metric, ...]:
     return (
-        Metric(f"0 to {REPLICAS} replicas, {topology}", "s", max_ratio=0.5),
+        Metric(f"0 to {REPLICAS} replicas, {topology}", "s", max_ratio=0.3),
         Metric(f"{REPLICAS} replicas to 0, {topology}", "s", max_ratio=0.5),
         Metric("CPU time until all run", "s"),
     )

@@ -13,6 +13,7 @@ import sys
 import time
 from collections.abc import Sequence
 
+from bench.servers import add_runtime_option
 from bench.swarm_cases import ONE_NODE
 from bench.swarm_faults import THREE_NODES
 from bench.swarm_measure import HEADER, Case, Result, measure
@@ -28,6 +29,7 @@ def main() -> int:
     parser.add_argument("--cases", default=",".join(names), help="comma-separated case names")
     parser.add_argument("--rounds", type=int, help="override the number of rounds of every case")
     parser.add_argument("--alone", action="store_true", help="measure only Skep")
+    add_runtime_option(parser)
     options = parser.parse_args()
     requested_names = options.cases.split(",")
     if unknown := set(requested_names) - set(names):
@@ -60,7 +62,7 @@ def _run_cases(cases: Sequence[Case], size: int, options: argparse.Namespace) ->
     if not cases:
         return []
     results: list[Result] = []
-    with swarms(size, alone=options.alone) as contenders:
+    with swarms(size, options.daemon_flags, alone=options.alone) as contenders:
         for case in cases:
             for result in measure(case, contenders, options.rounds):
                 print(result.line(), flush=True)

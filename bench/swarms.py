@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -57,7 +57,7 @@ class Swarm:
 
 
 @contextmanager
-def swarms(size: int = 1, *, alone: bool) -> Iterator[list[Swarm]]:
+def swarms(size: int = 1, flags: Sequence[str] = (), *, alone: bool) -> Iterator[list[Swarm]]:
     """Yield a Skep swarm and, if dockerd is installed and not `alone`, a dockerd swarm."""
     kinds: dict[str, type[Host]] = {"skep": Host}
     if not alone and Reference.is_installed():
@@ -67,6 +67,8 @@ def swarms(size: int = 1, *, alone: bool) -> Iterator[list[Swarm]]:
         for name, kind in kinds.items():
             meter = stack.enter_context(cpu_meter())
             swarm = Swarm(name, stack.enter_context(hosts_on_a_lan(size, kind)), meter)
+            for host in swarm.hosts:
+                host.flags = [*host.flags, *flags]
             _init_swarm(swarm)
             meter.add(swarm.hosts)
             contenders.append(swarm)

@@ -17,6 +17,11 @@ REFERENCE_DIRECTORY = _BUILDERS / "docker-newest"
 DOCKER_26 = _BUILDERS / "docker-26.1"
 
 
+def find_dockerd(directory: Path) -> str | None:
+    """Return the dockerd of unpacked packages, if they are there; never the host's own."""
+    return shutil.which("dockerd", path=f"{directory}/usr/bin:{directory}/usr/sbin")
+
+
 def path_with(directory: Path) -> str:
     """Return PATH with unpacked packages in front."""
     return f"{directory}/usr/bin:{directory}/usr/sbin:{os.environ['PATH']}"
@@ -33,8 +38,8 @@ class DockerHost(Host):
     def daemon(self) -> list[str]:
         """The daemon's command line inside the host."""
         path = path_with(self.packages)
-        dockerd = shutil.which("dockerd", path=path)
-        assert dockerd is not None
+        dockerd = find_dockerd(self.packages)
+        assert dockerd is not None, f"packaging/other_builders.sh unpacks {self.packages}"
         return [
             # containerd leaves its stacks in TMPDIR when it is slow to start.
             "env", f"PATH={path}", f"TMPDIR={self.root}", dockerd,
