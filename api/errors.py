@@ -107,6 +107,17 @@ class Unavailable(SkepError):
     grpc = "UNAVAILABLE"
 
 
+class Overloaded(Unavailable):
+    """The server has too much work, and did not start this request: 503, with Retry-After."""
+
+    def __init__(self, reason: str, retry_after_s: int = 1) -> None:
+        super().__init__(
+            f"the manager is overloaded ({reason}): try again in {retry_after_s} s; "
+            "`skep status` shows its state"
+        )
+        self.retry_after_s = retry_after_s
+
+
 class NoSpaceLeft(Internal):
     """The disk is full. Callers delete partial results instead of keeping them for a retry."""
 

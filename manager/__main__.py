@@ -9,11 +9,9 @@ Exit code: 0 after a request to stop, 3 after removal from the cluster, 1 otherw
 
 from __future__ import annotations
 
-import asyncio
 import faulthandler
 import gc
 import os
-import signal
 import sys
 from typing import TYPE_CHECKING
 
@@ -22,6 +20,7 @@ import structlog
 import uvloop
 
 from api.errors import SkepError
+from manager.overload.stop import stop_on_signal
 from manager.startup.options import InitConfig, parse_init_config, parse_options
 from process.error_groups import unwrap_group
 from process.gc_tuning import freeze_imports
@@ -55,7 +54,7 @@ def main() -> int:
             options,
             init_config,
             _report_ready,
-            _stop_on_signal(),
+            stop_on_signal(),
             on_unlock_attempt=_report_unlock_attempt,
         )
 
@@ -70,15 +69,6 @@ def main() -> int:
         _print_json({"error": cause.message, "code": cause.http})
         return EXIT_CODE_REMOVED if isinstance(cause, RemovedFromCluster) else 1
     return 0
-
-
-def _stop_on_signal() -> asyncio.Event:
-    """Return an event that is set on SIGTERM or SIGINT."""
-    stop = asyncio.Event()
-    loop = asyncio.get_running_loop()
-    for signum in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(signum, stop.set)
-    return stop
 
 
 def _report_ready(notice: ReadyNotice) -> None:

@@ -41,6 +41,7 @@ from manager.identity.rpc import IdentityService
 from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
+from manager.overload.monitor import LoadMonitor
 from manager.ports.issuer import Issuer
 from manager.routes import cluster, networks, nodes, services, swarm, tasks
 from manager.routes.app import ManagerHttpApi
@@ -219,7 +220,8 @@ def _wire(
 
     node_id, raft_log = bootstrapped.identity.node_id, bootstrapped.log
     store = access.source.store = ReplicatedStore(time.time_ns)
-    metrics = PrometheusMetrics(lambda: collect_gauges(consensus, store))
+    load = LoadMonitor(clock)
+    metrics = PrometheusMetrics(lambda: (*collect_gauges(consensus, store), *load.collect_gauges()))
     client = ManagerClient(open_channel)
     tls = TlsState(bootstrapped.identity, credentials, state, store, client.reset)
     storage = InstrumentedStorage(raft_log.storage, metrics.observe_write)
@@ -234,7 +236,7 @@ def _wire(
     )
     autolock = AutolockWatcher(state.keys, store, consensus, clock, auto_unlock)
     status = RaftStatusView(
-        node_id, consensus, client, lambda: auto_unlock.error if auto_unlock else ""
+        node_id, consensus, client, lambda: auto_unlock.error if auto_unlock else "", load.meter
     )
     image_verifier = LazyImageVerifier(
         options.registry_config or options.socket.with_name(config_file.FILE_NAME),
@@ -242,7 +244,7 @@ def _wire(
         clock,
     )
     leader = CurrentLeaderServices(
-        _create_leader_env(node_id, store, status, issuer, image_verifier, clock)
+        _create_leader_env(node_id, store, status, issuer, image_verifier, clock, load)
     )
     cluster_env = ClusterEnv(
         node_id=node_id,
@@ -276,12 +278,13 @@ def _wire(
     tunnels = Tunnels(
         options.advertise, partial(order_dial, lambda: consensus.leader_address, open_channel)
     )
-    app = _create_app(cluster_env, manager_env, client, tunnels, access)
+    app = _create_app(cluster_env, manager_env, client, tunnels, access, load)
     return ManagerComponents(
         options=options,
         state=state,
         bootstrap=bootstrapped,
         clock=clock,
+        load=load,
         storage=storage,
         consensus=consensus,
         proposer=InstrumentedProposer(consensus, metrics.observe_proposal),
@@ -310,11 +313,13 @@ def _create_leader_env(
     issuer: Issuer,
     image_verifier: LazyImageVerifier,
     clock: Clock,
+    load: LoadMonitor,
 ) -> LeaderEnv:
     return LeaderEnv(
         node_id=node_id,
         store=store,
         clock=clock,
+        load=load,
         members=status,
         statuses=status,
         issuer=issuer,
@@ -332,8 +337,9 @@ def _create_app(
     client: ManagerClient,
     tunnels: Tunnels,
     access: ManagerAccess,
+    load: LoadMonitor,
 ) -> ManagerHttpApi:
-    app = ManagerHttpApi(manager_env.leadership, client, manager_env.store, access.control)
+    app = ManagerHttpApi(manager_env.leadership, client, manager_env.store, access.control, load)
     app.state.enforcer = access.enforcer
     app.add_forwarder(
         lambda inner: TunnelForwarder(inner, tunnels, cluster_env.store.view, access.control)

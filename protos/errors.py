@@ -2,6 +2,7 @@
 
 The gRPC status carries the message. The trailing metadata `skep-error` lists the error's class and
 its base classes, most derived first. The caller raises the first class that its version defines.
+`skep-retry-after` has the seconds that an overloaded manager asks the caller to wait.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from api.errors import (
     Internal,
     InvalidArgument,
     NotFound,
+    Overloaded,
     SkepError,
     Unauthenticated,
     Unavailable,
@@ -27,6 +29,7 @@ from api.errors import (
 )
 
 _METADATA_KEY = "skep-error"
+_RETRY_AFTER_KEY = "skep-retry-after"
 _MESSAGE_LIMIT_CHARS = 2_000  # a status travels in a header of at most 8 KiB
 _ERROR_CLASS_BY_CODE: dict[grpc.StatusCode, type[SkepError]] = {
     grpc.StatusCode.INVALID_ARGUMENT: InvalidArgument,
@@ -63,7 +66,10 @@ def from_status(error: grpc.aio.AioRpcError) -> SkepError:
     metadata = cast("grpc.aio.Metadata | None", error.trailing_metadata())
     names = str(metadata.get(_METADATA_KEY, "")) if metadata else ""
     message = error.details() or error.code().name.lower().replace("_", " ")
-    return _recreate_error(_find_error_class(names, error.code()), message)
+    failure = _recreate_error(_find_error_class(names, error.code()), message)
+    if metadata and isinstance(failure, Overloaded):
+        failure.retry_after_s = int(metadata.get(_RETRY_AFTER_KEY, "1"))
+    return failure
 
 
 def to_status_code(error: SkepError) -> grpc.StatusCode:
@@ -84,7 +90,10 @@ def to_trailing_metadata(error: SkepError) -> tuple[tuple[str, str], ...]:
     classes = [
         error_class for error_class in type(error).__mro__ if issubclass(error_class, SkepError)
     ]
-    return ((_METADATA_KEY, ",".join(error_class.__name__ for error_class in classes)),)
+    names = (_METADATA_KEY, ",".join(error_class.__name__ for error_class in classes))
+    if isinstance(error, Overloaded):
+        return names, (_RETRY_AFTER_KEY, str(error.retry_after_s))
+    return (names,)
 
 
 def _find_error_class(names: str, code: grpc.StatusCode) -> type[SkepError]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import (
     AsyncIterable,
     AsyncIterator,
@@ -34,7 +35,8 @@ from agent.ports.dispatcher import (
     SessionRequest,
 )
 from api.access.documents import AccessUpdate
-from api.errors import SkepError, Unavailable
+from api.errors import Overloaded, SkepError, Unavailable
+from api.swarm_errors import NoLeader
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability, NodeRole
@@ -61,6 +63,8 @@ from protos.skep.v1.overlay_pb2_grpc import OverlayStub
 from protos.usage import to_wire as usage_to_wire
 
 _UPDATE_TIMEOUT_S = 10.0
+# For calls whose failure ends the session. A new session would only add to a busy leader's work.
+_SESSION_CALL_TIMEOUT_S = 120.0
 _ATTACH_TIMEOUT_S = 15.0
 _ROLES = {wire.NODE_ROLE_WORKER: NodeRole.WORKER, wire.NODE_ROLE_MANAGER: NodeRole.MANAGER}
 _AVAILABILITIES = {
@@ -113,11 +117,18 @@ class _GrpcDispatcher:
             data_path_address=registration.data_path_address,
         )
         call = self._stub.Session(request)
+        is_registered = False
         try:
             with translate_rpc_errors():
                 async for message in call:
+                    is_registered = True
                     yield _session_from_wire(message)
+        except (NoLeader, Overloaded):
+            raise
         except Unavailable as error:
+            # A diagnosis costs the manager another handshake, so it is only for a failed one.
+            if is_registered:
+                raise
             raise await self._diagnose() or error from error
         finally:
             call.cancel()
@@ -173,7 +184,7 @@ class _GrpcDispatcher:
             session_id=session_id, sequence=sequence, draining=sorted(draining)
         )
         with _translate_unary_errors():
-            await OverlayStub(self._channel).Confirm(request, timeout=_UPDATE_TIMEOUT_S)
+            await OverlayStub(self._channel).Confirm(request, timeout=_SESSION_CALL_TIMEOUT_S)
 
     async def report_gateway(self, session_id: str, report: GatewayReport) -> None:
         """Send the report of this node's gateway."""
@@ -227,7 +238,7 @@ class _GrpcDispatcher:
             ],
         )
         with _translate_unary_errors():
-            await OverlayStub(self._channel).Keep(request, timeout=_UPDATE_TIMEOUT_S)
+            await OverlayStub(self._channel).Keep(request, timeout=_SESSION_CALL_TIMEOUT_S)
 
     async def watch_access(self, session_id: str) -> AsyncIterator[AccessUpdate]:
         """Yield the updates of the access policy, each joined from its messages."""
@@ -247,7 +258,7 @@ class _GrpcDispatcher:
         """Acknowledge the updates of the access policy up to this sequence number."""
         request = AccessConfirmRequest(session_id=session_id, sequence=sequence)
         with _translate_unary_errors():
-            await AccessStub(self._channel).Confirm(request, timeout=_UPDATE_TIMEOUT_S)
+            await AccessStub(self._channel).Confirm(request, timeout=_SESSION_CALL_TIMEOUT_S)
 
     async def renew_keys(self, session_id: str) -> None:
         """Request new keys for encrypted networks."""
@@ -256,7 +267,7 @@ class _GrpcDispatcher:
             await OverlayStub(self._channel).RenewKeys(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def update_task_status(self, session_id: str, updates: Mapping[str, TaskStatus]) -> None:
-        """Report the status of tasks."""
+        """Report the status of tasks. If the leader is overloaded, wait and report it again."""
         request = wire.UpdateTaskStatusRequest(
             session_id=session_id,
             updates=[
@@ -264,8 +275,14 @@ class _GrpcDispatcher:
                 for task_id, status in updates.items()
             ],
         )
-        with _translate_unary_errors():
-            await self._stub.UpdateTaskStatus(request, timeout=_UPDATE_TIMEOUT_S)
+        while True:
+            try:
+                with _translate_unary_errors():
+                    await self._stub.UpdateTaskStatus(request, timeout=_SESSION_CALL_TIMEOUT_S)
+            except Overloaded as error:
+                await asyncio.sleep(error.retry_after_s + random.random())  # noqa: S311 - only jitter
+            else:
+                return
 
     async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:
         """Request a JWT for a task."""
@@ -365,6 +382,7 @@ def _session_from_wire(message: wire.SessionMessage) -> SessionMessage | LeaderR
         renew_certificate=message.renew_certificate,
         trust_policy=message.trust_policy,
         has_access_policy=message.has_access_policy,
+        reconnect_window_s=message.reconnect_window_ms / 1000,
     )
 
 

@@ -53,6 +53,7 @@ class SessionMessage:
     renew_certificate: bool = False
     trust_policy: bytes = b""  # in JSON
     has_access_policy: bool = False
+    reconnect_window_s: float = 0.0  # agents spread their return over this time
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,6 +2,9 @@
 
 The session follows the leader. A follower redirects the agent to the leader; if a manager does not
 respond, the agent tries another. Session messages are passed to the node.
+
+A new session costs the leader far more than a heartbeat. So the agent keeps its session with a
+leader that is only slow, and leaves it when another manager knows of a new one.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from agent.ports.dispatcher import (
     SessionRequest,
 )
 from agent.ports.random_source import RandomSource
-from api.errors import Forbidden, NotFound, SkepError, Unauthenticated
+from api.errors import Forbidden, NotFound, Overloaded, SkepError, Unauthenticated
 from process.backoff import Backoff
 from process.clock import Clock
 from process.tasks import wait_first
@@ -38,11 +41,15 @@ _BACKOFF = Backoff(initial_s=0.1, max_s=8.0)
 _MAX_REDIRECTS = 3
 # The fraction of the interval by which heartbeats may be early, so that nodes do not synchronize.
 _JITTER = 0.2
-# The heartbeat timeout, in heartbeat periods. By then the manager has expired the session.
-_HEARTBEAT_TIMEOUT_PERIODS = 3
+_HEARTBEAT_TIMEOUT_S = 120.0
+# While a heartbeat is unanswered, the agent asks other managers for the leader at these intervals.
+_LEADER_CHECK_BACKOFF = Backoff(initial_s=2.0, max_s=8.0, jitter=0)
 _DESCRIPTION_CHECK_INTERVAL_S = 20.0
-_FIRST_MESSAGE_TIMEOUT_S = 5.0
+# The wait for a session's first message doubles each time that a manager was too slow.
+_FIRST_MESSAGE_TIMEOUT = Backoff(initial_s=5.0, max_s=40.0, jitter=0)
 _PAUSE_TIMEOUT_S = 1.0
+
+_Messages = AsyncIterator[SessionMessage | LeaderRedirect]
 
 
 def _no_loops(_dispatcher: DispatcherClient, _session_id: str) -> Sequence[Never]:
@@ -105,6 +112,8 @@ class ManagerSession:
         self.peers = peers
         self._session_id = ""
         self._failures = 0
+        self._timeouts = 0
+        self._reconnect_window_s = 0.0
         self._dispatcher: DispatcherClient | None = None
         self._may_have_changed = asyncio.Event()
 
@@ -168,15 +177,10 @@ class ManagerSession:
         self, dispatcher: DispatcherClient, address: str, credentials: Credentials
     ) -> LeaderRedirect | None:
         request = await self._env.build_request(self._session_id)
-        messages = dispatcher.session(request)
-        try:
-            async with asyncio.timeout(_FIRST_MESSAGE_TIMEOUT_S):
-                first_message = await anext(messages)
-        except (TimeoutError, StopAsyncIteration) as error:
-            raise SessionClosed from error
+        first_message, messages = await self._register(dispatcher, request)
         if isinstance(first_message, LeaderRedirect):
             return first_message
-        self._failures = 0
+        self._failures = self._timeouts = 0
         self._session_id = first_message.session_id
         self.peers = self.peers.observe(address, succeeded=True)
         log.info("session.registered", manager=address, session_id=first_message.session_id)
@@ -185,7 +189,7 @@ class ManagerSession:
         try:
             return await wait_first(
                 self._receive_messages(messages),
-                self._heartbeat_loop(dispatcher, first_message),
+                self._heartbeat_loop(dispatcher, address, first_message),
                 self._wait_for_new_description(request),
                 self._wait_for_reloaded_description(request),
                 self._env.credentials_changed(credentials),
@@ -194,9 +198,26 @@ class ManagerSession:
         finally:
             self._dispatcher = None
 
-    async def _receive_messages(
-        self, messages: AsyncIterator[SessionMessage | LeaderRedirect]
-    ) -> LeaderRedirect:
+    async def _register(
+        self, dispatcher: DispatcherClient, request: SessionRequest
+    ) -> tuple[SessionMessage | LeaderRedirect, _Messages]:
+        """Open a session; return its first message and the stream of the others.
+
+        After a refusal the agent keeps its connection, which saves the leader another handshake.
+        """
+        while True:
+            messages = dispatcher.session(request)
+            timeout_s = _FIRST_MESSAGE_TIMEOUT.delay_s(self._timeouts + 1, 0)
+            try:
+                return await _read_first(messages, timeout_s), messages
+            except SessionClosed:
+                self._timeouts += 1
+                raise
+            except Overloaded as error:
+                log.info("session.postponed", again_in_s=error.retry_after_s)
+                await self._env.clock.sleep(error.retry_after_s + self._env.random())
+
+    async def _receive_messages(self, messages: _Messages) -> LeaderRedirect:
         async for message in messages:
             if isinstance(message, LeaderRedirect):
                 return message
@@ -205,17 +226,56 @@ class ManagerSession:
 
     async def _handle_message(self, message: SessionMessage) -> None:
         self.peers = self.peers.with_managers(message.managers)
+        self._reconnect_window_s = message.reconnect_window_s
         await self._env.on_message(message)
 
-    async def _heartbeat_loop(self, dispatcher: DispatcherClient, message: SessionMessage) -> None:
+    async def _heartbeat_loop(
+        self, dispatcher: DispatcherClient, address: str, message: SessionMessage
+    ) -> LeaderRedirect:
+        """Send heartbeats; return if one is late because the cluster has another leader."""
         period_s = message.heartbeat_s
         while True:
             delay_s = period_s * (1 - _JITTER * self._env.random())
             self._env.before_heartbeat(delay_s)
             await self._env.clock.sleep(delay_s)
-            # A connected manager may be slow to answer under load.
-            timeout_s = period_s * _HEARTBEAT_TIMEOUT_PERIODS
-            period_s = await self._env.send_heartbeat(dispatcher, message.session_id, timeout_s)
+            outcome: float | LeaderRedirect = await wait_first(
+                self._env.send_heartbeat(dispatcher, message.session_id, _HEARTBEAT_TIMEOUT_S),
+                self._wait_for_other_leader(address),
+            )
+            if isinstance(outcome, LeaderRedirect):
+                return outcome
+            period_s = outcome
+
+    async def _wait_for_other_leader(self, address: str) -> LeaderRedirect:
+        """Ask the other managers in turn, until one knows of a leader at another address."""
+        checks = 0
+        while True:
+            checks += 1
+            spread_s = self._reconnect_window_s * self._env.random()
+            await self._env.clock.sleep(_LEADER_CHECK_BACKOFF.delay_s(checks, 0) + spread_s)
+            others = [other for other in self.peers.addresses if other != address]
+            if others:
+                leader = await self._ask_for_leader(others[int(self._env.random() * len(others))])
+                if leader is not None and leader.address not in {"", address}:
+                    return leader
+
+    async def _ask_for_leader(self, address: str) -> LeaderRedirect | None:
+        """Return the leader that the manager at this address knows of; None without a response."""
+        request = await self._env.build_request(self._session_id)
+        dispatcher = self._env.dispatchers.connect(
+            self._env.dial_address(address), self._env.credentials()
+        )
+        try:
+            message = await _read_first(
+                dispatcher.session(request), _FIRST_MESSAGE_TIMEOUT.initial_s
+            )
+        except Overloaded:  # only a leader queues registrations
+            return LeaderRedirect("", address)
+        except SkepError:
+            return None
+        finally:
+            await dispatcher.close()
+        return message if isinstance(message, LeaderRedirect) else LeaderRedirect("", address)
 
     async def _wait_for_new_description(self, request: SessionRequest) -> None:
         while True:
@@ -242,4 +302,16 @@ class ManagerSession:
         self._env.on_session_lost(RemovedFromSwarm(error.message) if is_refusal else error)
 
     async def _back_off(self) -> None:
-        await self._env.clock.sleep(_BACKOFF.delay_s(self._failures, self._env.random()))
+        # Only the first attempt after a session is spread: the later ones are then apart anyway.
+        window_s, self._reconnect_window_s = self._reconnect_window_s, 0.0
+        delay_s = _BACKOFF.delay_s(self._failures, self._env.random())
+        await self._env.clock.sleep(delay_s + window_s * self._env.random())
+
+
+async def _read_first(messages: _Messages, timeout_s: float) -> SessionMessage | LeaderRedirect:
+    """Return a session's first message. Errors: SessionClosed if none comes; the manager's."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            return await anext(messages)
+    except (TimeoutError, StopAsyncIteration) as error:
+        raise SessionClosed from error

@@ -19,7 +19,7 @@ from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from api.access.control import ALLOW_ALL, AccessControl, PageNotFound
-from api.errors import Forbidden, SkepError, TooManyFailures, Unavailable
+from api.errors import Forbidden, Overloaded, SkepError, TooManyFailures, Unavailable
 from api.http.access_middleware import AccessMiddleware
 from api.http.authentication import AuthenticationGate
 from api.http.bodies import BufferedResponse, EmptyResponse
@@ -257,7 +257,7 @@ async def _send_error(send: Send, error: SkepError) -> None:
             (b"content-type", b"application/json"),
             (b"content-length", str(len(content)).encode()),
         ]
-    if isinstance(error, TooManyFailures):
+    if isinstance(error, TooManyFailures | Overloaded):
         headers.append((b"retry-after", str(error.retry_after_s).encode()))
     await send({"type": "http.response.start", "status": error.http, "headers": headers})
     await send({"type": "http.response.body", "body": content, "more_body": False})

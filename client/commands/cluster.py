@@ -42,6 +42,8 @@ def _format_row(member: dict[str, Any]) -> Sequence[str]:
     state = "leader" if member["IsLeader"] else "voter" if member["IsVoter"] else "learner"
     if not member["IsReachable"]:
         state = colored(f"{state}, unreachable", "red")
+    elif member.get("IsOverloaded"):
+        state = colored(f"{state}, overloaded", "yellow")
     columns = ("CommitIndex", "AppliedIndex", "Lag", "Version")
     cells = [str(member[name]) if member["IsReachable"] else "-" for name in columns]
     return (member["NodeID"], member["Hostname"], member["Address"], state, *cells)

@@ -22,6 +22,7 @@ from client.connection.stream import DaemonStream, suggest_tls_setting
 from client.connection.token import build_token_headers
 from client.connection.transport import RelayNotFound
 from client.core.endpoint import Endpoint
+from client.output.terminal import print_warning
 
 T = TypeVar("T")
 
@@ -92,7 +93,7 @@ class ApiClient:
         self, method: str, path: str, **options: Unpack[RequestOptions]
     ) -> Iterator[HTTPResponse]:
         """Send a request, and yield the response. `read_chunks` notices a truncated body."""
-        stream, response = self._send(method, path, options)
+        stream, response = self._send_until_admitted(method, path, options)
         is_reusable = False
         try:
             check_status(response)
@@ -150,6 +151,21 @@ class ApiClient:
 
     def __del__(self) -> None:
         self.close()
+
+    def _send_until_admitted(
+        self, method: str, path: str, options: RequestOptions
+    ) -> tuple[DaemonStream, HTTPResponse]:
+        """Send a request; repeat it within its time-out while an overloaded manager refuses it."""
+        timeout_s = options.get("timeout_s") or _default_timeout_s.get()
+        deadline_s = time.monotonic() + timeout_s
+        while True:
+            stream, response = self._send(method, path, options)
+            delay_s = _get_retry_after_s(response)
+            if delay_s is None or time.monotonic() + delay_s > deadline_s:
+                return stream, response
+            stream.close()
+            print_warning(f"the manager is overloaded: trying again in {delay_s} s")
+            time.sleep(delay_s)
 
     def _send(
         self, method: str, path: str, options: RequestOptions, *, is_upgrade: bool = False
@@ -292,6 +308,13 @@ def check_status(response: HTTPResponse) -> None:
     if message == "page not found":  # the server has no such route
         message = f"{message}: the server is not Skep, or is too old for this command; upgrade it"
     raise ErrorResponse(message, response.status)
+
+
+def _get_retry_after_s(response: HTTPResponse) -> int | None:
+    """Return the delay after which a refused request may be repeated; None for other responses."""
+    seconds = response.getheader("Retry-After", "")
+    is_refusal = response.status == 503 and seconds.isdecimal() and len(seconds) < 6
+    return max(int(seconds), 1) if is_refusal else None
 
 
 def _is_lost_connection(error: BaseException) -> bool:

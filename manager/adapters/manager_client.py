@@ -65,12 +65,12 @@ class ManagerClient:
         )
         return ApiResponse(response.status, headers, response.body)
 
-    async def status(self, address: str) -> RaftMemberStatus:
+    async def status(self, address: str, timeout_s: float = _STATUS_TIMEOUT_S) -> RaftMemberStatus:
         """Return the Raft status of the manager at `address`. Errors: Unreachable."""
         async with self._acquire(address) as channel:
             try:
                 response: StatusResponse = await ControlStub(channel).Status(
-                    StatusRequest(), timeout=_STATUS_TIMEOUT_S, wait_for_ready=True
+                    StatusRequest(), timeout=timeout_s, wait_for_ready=True
                 )
             except grpc.aio.AioRpcError as error:
                 raise Unreachable(address) from error
@@ -84,6 +84,8 @@ class ManagerClient:
             version=response.version,
             schema=response.schema or FIRST_SCHEMA,
             auto_unlock_error=response.auto_unlock_error,
+            lag_s=response.lag_s,
+            is_overloaded=response.is_overloaded,
         )
 
     async def members(self, address: str) -> Sequence[RaftMember]:

@@ -19,6 +19,7 @@ class ManagerReport(Struct, frozen=True, kw_only=True):
     Lag:     the highest commit index of all managers, minus this manager's applied index.
     Schema:  the newest schema of the cluster's state that this manager can read.
     AutoUnlockError:  why this manager might not unlock itself after its next restart.
+    LagSeconds:  how long work waits at this manager.
     """
 
     NodeID: str
@@ -35,6 +36,8 @@ class ManagerReport(Struct, frozen=True, kw_only=True):
     Version: str = ""
     Schema: int = 0
     AutoUnlockError: str = ""
+    LagSeconds: float = 0.0
+    IsOverloaded: bool = False
     Error: str = ""
 
 
@@ -54,7 +57,7 @@ class ClusterStatus(Struct, frozen=True, kw_only=True):
 
 
 async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
-    """Return the status of all managers. Waits up to two seconds for their responses."""
+    """Return the status of all managers. Waits two seconds for a silent one."""
     members = await env.members.list_from_leader()
     local = env.statuses.local_status()
     statuses = await asyncio.gather(*(_query_status(env, member, local) for member in members))
@@ -121,4 +124,6 @@ def _build_report(
         Version=status.version,
         Schema=status.schema,
         AutoUnlockError=status.auto_unlock_error,
+        LagSeconds=round(status.lag_s, 3),
+        IsOverloaded=status.is_overloaded,
     )

@@ -214,6 +214,11 @@ class Consensus:
         return self._leadership.state.is_ready_leader
 
     @property
+    def leader_id(self) -> int:
+        """Raft id of the leader; NONE when no leader is known. Any thread may read it."""
+        return self._leadership.state.leader
+
+    @property
     def leader_address(self) -> str | None:
         """Address of the leader; None when no leader is known."""
         return self._inbound.address(self._leadership.state.leader)

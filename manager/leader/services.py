@@ -31,6 +31,8 @@ from manager.loops.overlays import OverlayLoop
 from manager.loops.raise_schema import SchemaLoop
 from manager.loops.roles import RoleLoop
 from manager.loops.rotate_ca import RootRotationLoop
+from manager.overload.announce import announce_overload
+from manager.overload.monitor import LoadMonitor
 from manager.ports.issuer import Issuer
 from manager.ports.manager_status import StatusSource
 from manager.ports.members import RaftMembers
@@ -60,6 +62,7 @@ class LeaderEnv:
     node_id: str
     store: ReplicatedStore
     clock: Clock
+    load: LoadMonitor
     members: RaftMembers
     statuses: StatusSource
     issuer: Issuer
@@ -113,7 +116,9 @@ class CurrentLeaderServices:
 
 def _create_services(env: LeaderEnv) -> LeaderServices:
     store, clock = env.store, env.clock
-    sessions = AgentSessions(env.node_id, store, clock, env.unreachable_managers, env.is_host_up)
+    sessions = AgentSessions(
+        env.node_id, store, clock, env.unreachable_managers, env.is_host_up, env.load
+    )
     dispatch = DispatchLoop(store, clock, sessions)
     access_feed = AccessFeed(store, sessions)
     node_broker = NodeBroker(sessions)
@@ -140,6 +145,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         vault=vault,
         loops={
             "sessions": sessions.run,
+            "overload": partial(announce_overload, env.node_id, store, env.load.meter, clock),
             "roles": RoleLoop(env.node_id, store, env.members).run,
             "rotation": RootRotationLoop(store, env.issuer).run,
             "join tokens": JoinTokenLoop(store, clock, env.issuer).run,

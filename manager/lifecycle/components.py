@@ -22,6 +22,7 @@ from manager.consensus.consensus import Consensus
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import WatchFilter
 from manager.leader.run_loops import TermLoops, run_leader_loops
+from manager.overload.monitor import LoadMonitor
 from manager.ports.proposer import Proposer
 from manager.ports.raft_storage import RaftStorage
 from manager.routes.local_call import serve_local
@@ -70,6 +71,7 @@ class ManagerComponents:
     state: StateDirectory
     bootstrap: BootstrapResult
     clock: Clock
+    load: LoadMonitor
     storage: RaftStorage
     consensus: Consensus
     proposer: Proposer
@@ -103,6 +105,7 @@ class ManagerComponents:
                 await self.consensus.wait_started()
                 tasks += [
                     group.create_task(self.store.run(self.proposer)),
+                    group.create_task(self.load.run()),
                     group.create_task(self.tls.run()),
                     group.create_task(self._follow_access_changes()),
                     group.create_task(self.autolock.run()),

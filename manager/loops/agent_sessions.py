@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from functools import partial
 
 import structlog
 
@@ -16,6 +18,7 @@ from manager.core.dispatcher.node_status import (
     is_live,
     is_paused,
     mark_down,
+    mark_lost,
     mark_paused,
     mark_ready,
     mark_unknown,
@@ -38,6 +41,11 @@ from manager.core.store.tables import ACCESS_SETTINGS, CLUSTERS, NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.core.swarm_spec import DEFAULT_HEARTBEAT_NS
+from manager.overload.core.cluster_size import get_min_heartbeat_period_s, get_reconnect_window_s
+from manager.overload.core.evictions import EvictionQueue
+from manager.overload.core.node_clock import NodeClock
+from manager.overload.core.retry_hints import MAX_RETRY_AFTER_S
+from manager.overload.monitor import LoadMonitor
 from manager.ports.outcomes import NotLeader
 from manager.stats.core.store import StatsStore
 from manager.store.replicated_store import ReplicatedStore
@@ -50,6 +58,10 @@ log = structlog.get_logger(__name__)
 DISCONNECT_GRACE_S = 3.5
 _CHECK_INTERVAL_S = 0.5
 _MIN_SLEEP_S = 0.01
+# How long a node that was kept from registering has to come back.
+_RETURN_TIMEOUT_S = MAX_RETRY_AFTER_S + 5.0
+_MAX_CONCURRENT_PROBES = 100
+_NODES_PER_CHANGE = 50
 _NS_PER_S = 1_000_000_000
 
 
@@ -75,6 +87,7 @@ class AgentSessions:
         clock: Clock,
         unreachable_managers: Callable[[], Collection[str]] = tuple,
         is_host_up: Callable[[str], Awaitable[bool]] = _assume_host_down,
+        load: LoadMonitor | None = None,
     ) -> None:
         """Start without sessions.
 
@@ -82,13 +95,20 @@ class AgentSessions:
         is_host_up: returns whether the host at an address is up, even if its daemon is not.
         """
         self._is_host_up = is_host_up
+        self._probe_slots = asyncio.Semaphore(_MAX_CONCURRENT_PROBES)
+        self.load = load or LoadMonitor(clock)
         # The (node id, session id) of each broken connection whose host has yet to be probed.
         self._disconnected: list[tuple[str, str]] = []
         self._node_id = node_id
         self._unreachable_managers = unreachable_managers
         self._store = store
         self._clock = clock
-        self._table = SessionTable(self._configured_period_s(), DISCONNECT_GRACE_S)
+        self._node_clock = NodeClock()
+        self._table = SessionTable(0.0, DISCONNECT_GRACE_S)
+        self._reconnect_window_s = 0.0
+        self._update_intervals()
+        self._evictions = EvictionQueue()
+        self._is_closed = False
         self._mailboxes: dict[str, _Mailbox] = {}
         self._cluster_info_cache: tuple[object, ClusterSessionInfo] | None = None
         self.connections = ConnectionReports()
@@ -116,27 +136,53 @@ class AgentSessions:
 
     def close(self) -> None:
         """End all sessions: this manager has lost leadership."""
+        self._is_closed = True
         for mailbox in self._mailboxes.values():
             mailbox.close(NotLeader())
+
+    async def admit(self, node_id: str, registration: Registration) -> str:
+        """Register a node when its turn has come. The wait does not count against the node.
+
+        Errors:  Overloaded; as `register`.
+        """
+        self._store.view().nodes.require(node_id)
+        self._table.excuse(node_id, math.inf)
+        try:
+            async with self.load.registrations:
+                return await self.register(node_id, registration)
+        except BaseException:
+            self._table.excuse(node_id, self._now_s() + _RETURN_TIMEOUT_S)
+            raise
 
     async def register(self, node_id: str, registration: Registration) -> str:
         """Start a session, replacing the node's previous session; return the session id.
 
         Errors:  NoSuchNode when the node was removed; NotDone, OutcomeUnknown.
         """
+        if self._is_closed:
+            raise NotLeader
         self._store.view().nodes.require(node_id)
         session_id = new_object_id()
-        self._end_session(node_id)
-        self._table.register(node_id, session_id, self._clock.now_s())
+        self._close_mailbox(node_id)
+        self._evictions.discard(node_id)
+        self._table.register(node_id, session_id, self._now_s())
         self._mailboxes[node_id] = _Mailbox()
-        # Write it even if the node looks ready: a change that marks it down may be in flight.
-        await self._update_nodes([node_id], lambda node: mark_ready(node, registration))
+        # The agent cannot send heartbeats before it knows the session.
+        self._table.excuse(node_id, math.inf)
+        try:
+            # Write it even if the node looks ready: a change that marks it down may be in flight.
+            await self._store.update(
+                partial(_change_nodes, [node_id], lambda node: mark_ready(node, registration))
+            )
+        finally:
+            self._table.excuse(node_id, self._now_s())
+        self._table.heartbeat(node_id, session_id, self._now_s())
         log.info("session.registered", node_id=node_id, address=registration.address)
         return session_id
 
     def heartbeat(self, node_id: str, session_id: str) -> float:
         """Record a heartbeat; return the seconds until the next one. Errors: NoSession."""
-        if not self._table.heartbeat(node_id, session_id, self._clock.now_s()):
+        if not self._table.heartbeat(node_id, session_id, self._now_s()):
             raise NoSession
         return self._table.period_s
 
@@ -150,21 +196,21 @@ class AgentSessions:
         The grace period is extended if the agent's host is still up.
         """
         self._disconnected.append((node_id, session_id))
-        self._table.mark_disconnected(node_id, session_id, self._clock.now_s())
+        self._table.mark_disconnected(node_id, session_id, self._now_s())
 
     async def pause(self, node_id: str, session_id: str) -> None:
         """Record that an agent is restarting. This is stored, so that a new leader knows it too.
 
         Errors:  NoSession; NotDone or OutcomeUnknown if the pause was recorded only in memory.
         """
-        if not self._table.pause(node_id, session_id, self._clock.now_s()):
+        if not self._table.pause(node_id, session_id, self._now_s()):
             raise NoSession
         log.info("session.paused", node_id=node_id)
 
         def pause_if_current(node: Node) -> Node:
             return mark_paused(node) if self._table.is_current(node_id, session_id) else node
 
-        await self._update_nodes([node_id], pause_if_current)
+        await self._store.update(partial(_change_nodes, [node_id], pause_if_current))
 
     def has(self, node_id: str) -> bool:
         """Return whether a node has a session, even if its connection is broken."""
@@ -213,20 +259,35 @@ class AgentSessions:
         cache_key = [
             cluster.meta.version_index,
             has_policy,
+            self._reconnect_window_s,
             *((node.id, node.manager) for node in managers),
         ]
         cached_key, _ = self._cluster_info_cache or (None, None)
         if self._cluster_info_cache is None or cached_key != cache_key:
             self._cluster_info_cache = (
                 cache_key,
-                build_cluster_info(cluster, managers, self._node_id, has_access_policy=has_policy),
+                build_cluster_info(
+                    cluster,
+                    managers,
+                    self._node_id,
+                    has_access_policy=has_policy,
+                    reconnect_window_s=self._reconnect_window_s,
+                ),
             )
         _, info = self._cluster_info_cache
         return info
 
-    def _configured_period_s(self) -> float:
-        configured_ns = _get_cluster_or_default(self._store.view()).spec.Dispatcher.HeartbeatPeriod
-        return (configured_ns if configured_ns > 0 else DEFAULT_HEARTBEAT_NS) / _NS_PER_S
+    def _now_s(self) -> float:
+        return self._node_clock.read_s(self._clock.now_s())
+
+    def _update_intervals(self) -> None:
+        """Adapt the intervals to the cluster's spec and size."""
+        view = self._store.view()
+        configured_ns = _get_cluster_or_default(view).spec.Dispatcher.HeartbeatPeriod
+        period_s = (configured_ns if configured_ns > 0 else DEFAULT_HEARTBEAT_NS) / _NS_PER_S
+        self._table.change_period(max(period_s, get_min_heartbeat_period_s(len(view.nodes))))
+        self._reconnect_window_s = get_reconnect_window_s(len(view.nodes))
+        self._table.lost_grace_s = DISCONNECT_GRACE_S + self._reconnect_window_s
 
     async def _watch_store(self) -> None:
         """Notify the sessions of changes."""
@@ -235,10 +296,13 @@ class AgentSessions:
                 with self._store.watch(
                     WatchFilter(NODES), WatchFilter(CLUSTERS), WatchFilter(ACCESS_SETTINGS)
                 ) as changes:
-                    self._wake_all()
+                    self._on_cluster_change()
                     async for events in changes:
                         for event in events:
                             self._on_event(event)
+                        node_count = len(self._store.view().nodes)
+                        if get_reconnect_window_s(node_count) != self._reconnect_window_s:
+                            self._on_cluster_change()
             except LaggedBehind:
                 log.warning("sessions.lagged")
 
@@ -252,8 +316,11 @@ class AgentSessions:
                 elif node_id in self._mailboxes:
                     self._mailboxes[node_id].wake()
             case _:
-                self._table.change_period(self._configured_period_s())
-                self._wake_all()
+                self._on_cluster_change()
+
+    def _on_cluster_change(self) -> None:
+        self._update_intervals()
+        self._wake_all()
 
     def _wake_all(self) -> None:
         for mailbox in self._mailboxes.values():
@@ -261,13 +328,17 @@ class AgentSessions:
 
     def _end_session(self, node_id: str) -> None:
         self._table.remove(node_id)
+        self._evictions.discard(node_id)
+        self._close_mailbox(node_id)
+
+    def _close_mailbox(self, node_id: str) -> None:
         mailbox = self._mailboxes.pop(node_id, None)
         if mailbox is not None:
             mailbox.close(NoSession())
 
     async def _mark_live_nodes_unknown(self) -> None:
         """Mark live nodes as unknown, and give each a deadline to register with this leader."""
-        now_s = self._clock.now_s()
+        now_s = self._now_s()
         live_nodes = [node for node in self._store.view().nodes if is_live(node)]
         for node in live_nodes:
             self._table.wait_for(node.id, now_s, is_paused=is_paused(node))
@@ -276,7 +347,9 @@ class AgentSessions:
     async def _probe_host(self, node_id: str, session_id: str) -> None:
         """Extend a node's grace period if its host is up: its containers are still running."""
         node = self._store.view().nodes.get(node_id)
-        if node is not None and await self._is_host_up(node.status.Addr):
+        async with self._probe_slots:
+            is_up = node is not None and await self._is_host_up(node.status.Addr)
+        if is_up:
             log.info("session.machine_answers", node_id=node_id)
             self._table.mark_host_alive(node_id, session_id)
 
@@ -287,51 +360,55 @@ class AgentSessions:
             for node_id, session_id in disconnected:
                 if self._table.is_current(node_id, session_id):
                     group.create_task(self._probe_host(node_id, session_id))
-            now_s = self._clock.now_s()
+            now_s = self._now_s()
             self._table.suspect(self._unreachable_managers(), now_s)
-            expired = self._table.expire(now_s)
-            for node_id in expired:
-                log.warning("node.down", node_id=node_id)
-                self._end_session(node_id)
-            await self._update_absent_nodes(expired, mark_down)
+            await self._evict(self._table.expire(now_s, is_behind=self.load.meter.is_behind))
             await self._sleep()
 
+    async def _evict(self, expired: Sequence[str]) -> None:
+        """Mark lost nodes as down, as fast as the rate limit allows; the others wait as unknown."""
+        for node_id in expired:
+            self._close_mailbox(node_id)
+            self._evictions.add(node_id)
+        due = self._evictions.pop_due(len(self._store.view().nodes), self._now_s())
+        for node_id in due:
+            log.warning("node.down", node_id=node_id)
+        await self._update_absent_nodes(due, mark_down)
+        if waiting := [node_id for node_id in expired if node_id in self._evictions]:
+            log.warning("nodes.lost", waiting=len(waiting))
+            await self._update_absent_nodes(waiting, mark_lost)
+
     async def _sleep(self) -> None:
-        """Sleep until the next check. If this process was stalled, extend all deadlines."""
-        started_s = self._clock.now_s()
-        due_s = self._table.next_expiry_s()
-        sleep_s = (
-            _CHECK_INTERVAL_S
-            if due_s is None
-            else min(max(due_s - started_s, _MIN_SLEEP_S), _CHECK_INTERVAL_S)
-        )
+        """Sleep until the next check. Only this time counts against the nodes."""
+        now_s, due_s = self._now_s(), self._table.next_expiry_s()
+        # A deadline in the past is that of an excused node.
+        until_due_s = math.inf if due_s is None or due_s < now_s else due_s - now_s
+        sleep_s = min(max(until_due_s, _MIN_SLEEP_S), _CHECK_INTERVAL_S)
+        self._node_clock.run_for(sleep_s, self._clock.now_s())
         await self._clock.sleep(sleep_s)
-        stalled_s = self._clock.now_s() - started_s - sleep_s
-        if stalled_s > _CHECK_INTERVAL_S:
-            log.warning("manager.was_deaf", seconds=round(stalled_s, 1))
-            self._table.extend_deadlines(stalled_s)
 
     async def _update_absent_nodes(
-        self, node_ids: Collection[str], update: Callable[[Node], Node]
+        self, node_ids: Sequence[str], update: Callable[[Node], Node]
     ) -> None:
         """Update nodes, except for nodes that have a session when the transaction runs."""
 
         def update_if_absent(node: Node) -> Node:
             return node if self._table.has(node.id) else update(node)
 
-        await self._update_nodes(node_ids, update_if_absent)
-
-    async def _update_nodes(
-        self, node_ids: Collection[str], update: Callable[[Node], Node]
-    ) -> None:
-        def change(tx: Transaction) -> None:
-            for node_id in node_ids:
-                node = tx.nodes.get(node_id)
-                if node is not None and (updated := update(node)) is not node:
-                    tx.nodes.update(updated)
-
         if node_ids:
-            await self._store.update(change)
+            await self._store.batch(
+                partial(
+                    _change_nodes, node_ids[start : start + _NODES_PER_CHANGE], update_if_absent
+                )
+                for start in range(0, len(node_ids), _NODES_PER_CHANGE)
+            )
+
+
+def _change_nodes(node_ids: Sequence[str], update: Callable[[Node], Node], tx: Transaction) -> None:
+    for node_id in node_ids:
+        node = tx.nodes.get(node_id)
+        if node is not None and (updated := update(node)) is not node:
+            tx.nodes.update(updated)
 
 
 class _Mailbox:

@@ -27,6 +27,9 @@ async def inspect_cluster(
     observed = Observations(
         has_leader=status.HasQuorum and not is_stale,
         voters=[Voter(m.Hostname or m.NodeID, m.IsReachable) for m in status.Members if m.IsVoter],
+        overload_lags_s={
+            m.Hostname or m.NodeID: m.LagSeconds for m in status.Members if m.IsOverloaded
+        },
         autoscalers=list_autoscalers(env),
         gateway_reports=None if monitor is None else dict(monitor.reports.latest),
         audit_problems=audit_problems if env.rights is None else (),

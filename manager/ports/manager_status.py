@@ -22,6 +22,8 @@ class RaftMemberStatus(Struct, frozen=True, kw_only=True):
     version: str
     schema: int
     auto_unlock_error: str = ""
+    lag_s: float = 0.0
+    is_overloaded: bool = False
 
 
 class StatusSource(Protocol):

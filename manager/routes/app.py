@@ -1,4 +1,4 @@
-"""The manager's HTTP application: the routes, behind the feature gate and the leader proxy."""
+"""The manager's HTTP application: the routes, behind admission, feature gate and leader proxy."""
 
 from __future__ import annotations
 
@@ -7,10 +7,13 @@ from api.access.failures import FailureLimiter
 from api.http.fastapi_app import FastApiApp
 from manager.core.objects.rollout import Rollout
 from manager.core.store.additions import FIELDS
+from manager.overload.middleware import RequestLimit, RequestPacer
+from manager.overload.monitor import LoadMonitor
 from manager.ports.leadership import LeaderClient, Leadership
 from manager.routes.feature_gate import FeatureGate
 from manager.routes.leader_proxy import LeaderProxy
 from manager.store.replicated_store import ReplicatedStore
+from process.clock import SystemClock
 
 
 class ManagerHttpApi(FastApiApp):
@@ -22,14 +25,17 @@ class ManagerHttpApi(FastApiApp):
         leader: LeaderClient,
         store: ReplicatedStore,
         access: AccessControl = ALLOW_ALL,
+        load: LoadMonitor | None = None,
     ) -> None:
         super().__init__(access)
         self.state.login_failures = FailureLimiter()
         self._store = store
+        self.add_forwarder(RequestPacer)
         self.add_forwarder(
             lambda app: LeaderProxy(app, leadership, leader, self._has_rollout_history)
         )
         self.add_forwarder(lambda app: FeatureGate(app, store, leadership))
+        self.add_forwarder(lambda app: RequestLimit(app, load or LoadMonitor(SystemClock())))
 
     def _has_rollout_history(self) -> bool:
         """Return whether all managers are new enough to store the history of rollouts."""

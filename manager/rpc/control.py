@@ -63,6 +63,8 @@ class ManagerControlService(ControlServicer):
             version=status.version,
             schema=status.schema,
             auto_unlock_error=status.auto_unlock_error,
+            lag_s=status.lag_s,
+            is_overloaded=status.is_overloaded,
         )
 
 

@@ -85,7 +85,7 @@ class DispatcherService(DispatcherServicer):
             address=request.address or _parse_peer_host(context.peer()),
             data_path_address=request.data_path_address,
         )
-        session_id = await sessions.register(node_id, registration)
+        session_id = await sessions.admit(node_id, registration)
         try:
             async for info in sessions.watch_session(node_id, session_id):
                 yield _session_to_wire(info, session_id, sessions.period_s)
@@ -94,9 +94,7 @@ class DispatcherService(DispatcherServicer):
 
     async def Heartbeat(self, request: HeartbeatRequest, context: Context) -> HeartbeatResponse:
         """Record a heartbeat of the caller's node. Errors: NoSession, NotLeader."""
-        sessions = self._get_sessions()
-        if sessions is None:
-            raise NotLeader
+        sessions = self._require_sessions()
         node_id = caller().node_id
         period_s = sessions.heartbeat(node_id, request.session_id)
         sessions.connections.record(node_id, connections_from_wire(request))
@@ -110,9 +108,7 @@ class DispatcherService(DispatcherServicer):
 
         Errors:  NoSession, NotLeader, NotDone, OutcomeUnknown.
         """
-        sessions = self._get_sessions()
-        if sessions is None:
-            raise NotLeader
+        sessions = self._require_sessions()
         await sessions.pause(caller().node_id, request.session_id)
         return PauseResponse()
 
@@ -133,11 +129,21 @@ class DispatcherService(DispatcherServicer):
     ) -> UpdateTaskStatusResponse:
         """Store the task statuses that the caller's node reports.
 
-        Errors:  NoSession, NotLeader; NotSeen, ForeignTask.
+        Errors:  NoSession, NotLeader, Overloaded; NotSeen, ForeignTask.
         """
-        reports = [(update.task_id, status_from_wire(update.status)) for update in request.updates]
-        await self._require_dispatch().report(caller().node_id, request.session_id, reports)
+        sessions = self._require_sessions()
+        async with sessions.load.task_reports:
+            reports = [
+                (update.task_id, status_from_wire(update.status)) for update in request.updates
+            ]
+            await self._require_dispatch().report(caller().node_id, request.session_id, reports)
         return UpdateTaskStatusResponse()
+
+    def _require_sessions(self) -> AgentSessions:
+        sessions = self._get_sessions()
+        if sessions is None:
+            raise NotLeader
+        return sessions
 
     def _require_dispatch(self) -> DispatchLoop:
         dispatch = self._get_dispatch()
@@ -163,6 +169,7 @@ def _session_to_wire(info: SessionInfo, session_id: str, period_s: float) -> Ses
         renew_certificate=info.renew,
         trust_policy=cluster_info.trust_policy,
         has_access_policy=cluster_info.has_access_policy,
+        reconnect_window_ms=round(cluster_info.reconnect_window_s * 1000),
         availability=_AVAILABILITIES[Availability(info.availability)],
     )
 

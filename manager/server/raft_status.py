@@ -10,8 +10,12 @@ from manager.consensus.consensus import Consensus
 from manager.core.dispatcher.session_info import FOLLOWER_WEIGHT, WeightedPeer
 from manager.core.member import RaftMember
 from manager.core.store.migrate import SCHEMA
+from manager.overload.core.lag import LagMeter
 from manager.ports.manager_status import RaftMemberStatus
 from process.version import installed_version
+
+_BUSY_STATUS_TIMEOUT_S = 10.0
+_RECENT_CONTACT_S = 1.0
 
 
 class RaftStatusView:
@@ -23,7 +27,9 @@ class RaftStatusView:
         consensus: Consensus,
         client: ManagerClient,
         get_auto_unlock_error: Callable[[], str],
+        meter: LagMeter,
     ) -> None:
+        self._meter = meter
         self._node_id = node_id
         self._consensus = consensus
         self._client = client
@@ -68,11 +74,27 @@ class RaftStatusView:
             version=installed_version(),
             schema=SCHEMA,
             auto_unlock_error=self._get_auto_unlock_error(),
+            lag_s=self._meter.lag_s,
+            is_overloaded=self._meter.is_overloaded,
         )
 
     async def remote_status(self, address: str) -> RaftMemberStatus:
-        """Return the status of the manager at this address."""
-        return await self._client.status(address)
+        """Return the status of the manager at this address. Waits longer if it is only slow."""
+        try:
+            return await self._client.status(address)
+        except Unavailable:
+            if not self._is_heard(address):
+                raise
+        return await self._client.status(address, _BUSY_STATUS_TIMEOUT_S)
+
+    def _is_heard(self, address: str) -> bool:
+        """Return whether Raft messages still arrive from the manager at this address."""
+        max_age_s = _RECENT_CONTACT_S + self._meter.lag_s
+        return any(
+            self._consensus.inbound.had_contact_within(member.raft_id, max_age_s)
+            for member in self.list_local()
+            if member.address == address
+        )
 
     def leader(self) -> WeightedPeer | None:
         """Return the leader's node id and address, to redirect agents to; None if unknown."""

@@ -66,6 +66,7 @@ class FakeManager:
     counted_services: tuple[str, ...] = ()
     pauses: list[str] = field(default_factory=list)
     heartbeat_error: SkepError | None = None
+    answers_heartbeats: bool = True
     assignment_messages: asyncio.Queue[AssignmentsMessage] = field(default_factory=asyncio.Queue)
     overlay_streams: int = 0
     settled_tasks: list[str] = field(default_factory=list)
@@ -106,6 +107,8 @@ class FakeManager:
         del timeout_s
         if self.heartbeat_error is not None:
             raise self.heartbeat_error
+        if not self.answers_heartbeats:
+            await asyncio.Event().wait()
         self.heartbeats.append(session_id)
         self.counts.append(connections)
         self.usage.append(usage)

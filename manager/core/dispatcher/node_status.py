@@ -13,6 +13,8 @@ HEARTBEAT_FAILURE = "heartbeat failure"
 HEARTBEAT_FAILURE_UNKNOWN = 'heartbeat failure for node in "unknown" state'
 PAUSED_MESSAGE = "the node takes no new tasks for now: its daemon restarts, or its disk is full"
 LEADER_CHANGED_MESSAGE = 'Node moved to "unknown" state due to leadership change in cluster'
+LOST_MESSAGE = "heartbeat failure on many nodes at once: this node's tasks are not replaced yet"
+OVERLOADED_MESSAGE = "the node's manager is the leader, and is overloaded"
 
 
 class Registration(Struct, frozen=True, kw_only=True):
@@ -49,6 +51,27 @@ def mark_down(node: Node) -> Node:
         Message=HEARTBEAT_FAILURE_UNKNOWN if is_unknown else HEARTBEAT_FAILURE,
     )
     return node if node.status.State == NodeState.DOWN else replace(node, status=status)
+
+
+def mark_lost(node: Node) -> Node:
+    """Return the node as UNKNOWN while it waits to be marked down: it keeps its tasks."""
+    if not is_live(node):
+        return node
+    status = replace(node.status, State=NodeState.UNKNOWN, Message=LOST_MESSAGE)
+    return _replace_if_changed(node, status=status)
+
+
+def is_lost(node: Node) -> bool:
+    """Return whether the node has timed out, and waits to be marked down."""
+    return node.status.Message == LOST_MESSAGE
+
+
+def mark_overloaded(node: Node, is_overloaded: bool) -> Node:
+    """Return the leader's node with or without the message about overload, if it is ready."""
+    if node.status.State != NodeState.READY:
+        return node
+    message = OVERLOADED_MESSAGE if is_overloaded else ""
+    return _replace_if_changed(node, status=replace(node.status, Message=message))
 
 
 def mark_paused(node: Node) -> Node:

@@ -31,6 +31,7 @@ class ClusterSessionInfo(Struct, frozen=True):
     roots: str
     trust_policy: bytes = b""
     has_access_policy: bool = False
+    reconnect_window_s: float = 0.0
 
 
 class SessionInfo(Struct, frozen=True):
@@ -43,7 +44,12 @@ class SessionInfo(Struct, frozen=True):
 
 
 def build_cluster_info(
-    cluster: Cluster, managers: Iterable[Node], leader_id: str, *, has_access_policy: bool = False
+    cluster: Cluster,
+    managers: Iterable[Node],
+    leader_id: str,
+    *,
+    has_access_policy: bool = False,
+    reconnect_window_s: float = 0.0,
 ) -> ClusterSessionInfo:
     """Return the information for all nodes, from the cluster and its managers' nodes."""
     root = cluster.root
@@ -63,6 +69,7 @@ def build_cluster_info(
         roots=roots,
         trust_policy=msgspec.json.encode(cluster.trust_policy) if cluster.trust_policy else b"",
         has_access_policy=has_access_policy,
+        reconnect_window_s=reconnect_window_s,
     )
 
 

@@ -23,16 +23,20 @@ class SessionTable:
     much sooner than missed heartbeats, and the grace period lets a restarting agent reconnect.
 
     A broken connection is ignored if the agent has announced a restart, if its host still responds
-    (only the daemon exited, and its containers still run), or if many connections broke at once.
+    (only the daemon exited, and its containers still run), if many connections broke at once, or
+    if this manager is behind, so that agents may have given up on it.
     If many heartbeats are overdue on open connections, this manager is too slow to process them,
     and they count as received.
 
     After a leader change, nodes are *awaited*: they have no session, and must register within the
     heartbeat timeout. That shrinks to `lost_grace_s` if the node is *suspected* because the manager
     on it is unreachable too. A node that announced a restart to the previous leader is never
-    suspected, since its manager stops together with its daemon.
+    suspected, since its manager stops together with its daemon. While many nodes are awaited, each
+    one that registers restarts the timeout of the others, which may be queued behind it.
 
-    Units:   now_s is seconds of a monotonic clock.
+    A node is *excused*, and does not expire, while this manager keeps it from registering.
+
+    Units:   now_s is seconds of the `NodeClock`, which leaves out this manager's own delays.
     """
 
     def __init__(self, period_s: float, lost_grace_s: float) -> None:
@@ -44,6 +48,8 @@ class SessionTable:
         self._disconnected_since: dict[str, float] = {}
         self._paused: set[str] = set()
         self._awaited_since: dict[str, float] = {}
+        self._last_progress_s = float("-inf")
+        self._excused_until: dict[str, float] = {}
 
     def __len__(self) -> int:
         return len(self._session_ids)
@@ -58,6 +64,8 @@ class SessionTable:
 
     def register(self, node_id: str, session_id: str, now_s: float) -> None:
         """Start a node's session, replacing any earlier one."""
+        if node_id in self._awaited_since and len(self._awaited_since) > MASS_FAILURE_COUNT:
+            self._last_progress_s = now_s
         self.remove(node_id)
         self._session_ids[node_id] = session_id
         self._last_heartbeat[node_id] = now_s
@@ -91,10 +99,15 @@ class SessionTable:
         ):
             self._paused.add(node_id)
 
+    def excuse(self, node_id: str, until_s: float) -> None:
+        """Keep a node from expiring before this time, or until it has a new session."""
+        self._excused_until[node_id] = until_s
+
     def remove(self, node_id: str) -> bool:
         """Delete a node's session; return whether it had one."""
         for times in (self._last_heartbeat, self._disconnected_since, self._awaited_since):
             times.pop(node_id, None)
+        self._excused_until.pop(node_id, None)
         self._paused.discard(node_id)
         return self._session_ids.pop(node_id, None) is not None
 
@@ -108,11 +121,12 @@ class SessionTable:
 
     def suspect(self, node_ids: Collection[str], now_s: float) -> None:
         """Mark these awaited nodes as probably dead, and clear the mark on the other nodes."""
-        for node_id in self._awaited_since:
-            if node_id in node_ids and node_id not in self._paused:
+        for node_id in self._disconnected_since.keys() & self._awaited_since.keys():
+            if node_id not in node_ids:
+                del self._disconnected_since[node_id]
+        for node_id in node_ids:
+            if node_id in self._awaited_since and node_id not in self._paused:
                 self._disconnected_since.setdefault(node_id, now_s)
-            else:
-                self._disconnected_since.pop(node_id, None)
 
     def change_period(self, period_s: float) -> None:
         """Change the heartbeat period.
@@ -125,27 +139,28 @@ class SessionTable:
                 self._last_heartbeat[node_id] += reduction_s
         self.period_s = period_s
 
-    def extend_deadlines(self, seconds: float) -> None:
-        """Extend all deadlines after this process was stalled and could not read heartbeats."""
-        for times in (self._last_heartbeat, self._disconnected_since, self._awaited_since):
-            for node_id in times:
-                times[node_id] += seconds
-
-    def expire(self, now_s: float) -> list[str]:
+    def expire(self, now_s: float, *, is_behind: bool = False) -> list[str]:
         """Delete the sessions whose deadline has passed, and return their nodes."""
-        self._extend_on_mass_disconnect(now_s)
+        self._extend_on_mass_disconnect(now_s, is_behind=is_behind)
         self._extend_on_mass_timeout(now_s)
-        expired = [
-            *_list_expired_nodes(self._last_heartbeat, now_s - self._timeout_s),
-            *_list_expired_nodes(self._awaited_since, now_s - self._timeout_s),
+        cutoff_s = now_s - self._timeout_s
+        is_progressing = self._last_progress_s > cutoff_s
+        overdue = [
+            *_list_expired_nodes(self._last_heartbeat, cutoff_s),
+            *(() if is_progressing else _list_expired_nodes(self._awaited_since, cutoff_s)),
             *_list_expired_nodes(self._disconnected_since, now_s - self.lost_grace_s),
+        ]
+        expired = [
+            node_id
+            for node_id in dict.fromkeys(overdue)
+            if self._excused_until.get(node_id, now_s) <= now_s
         ]
         for node_id in expired:
             self.remove(node_id)
-        return list(dict.fromkeys(expired))
+        return expired
 
     def next_expiry_s(self) -> float | None:
-        """Return the earliest time at which a session may expire; None without sessions."""
+        """Return a time before which no session expires; None without sessions."""
         limits = (
             (self._last_heartbeat, self._timeout_s),
             (self._awaited_since, self._timeout_s),
@@ -156,10 +171,10 @@ class SessionTable:
             default=None,
         )
 
-    def _extend_on_mass_disconnect(self, now_s: float) -> None:
-        """Restart the grace time of broken connections while too many are broken."""
+    def _extend_on_mass_disconnect(self, now_s: float, *, is_behind: bool) -> None:
+        """Restart the grace time of broken connections while this manager may be the cause."""
         lost = [node_id for node_id in self._disconnected_since if node_id in self._session_ids]
-        if self._is_mass_failure(lost):
+        if is_behind or self._is_mass_failure(lost):
             for node_id in lost:
                 del self._disconnected_since[node_id]
                 self._disconnected_since[node_id] = now_s

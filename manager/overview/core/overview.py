@@ -18,6 +18,7 @@ from manager.access.oidc.core.findings import check_providers
 from manager.core.store.query import View
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.identity.core.status import check_signing_keys
+from manager.overload.core.findings import check_evictions, check_overload
 from manager.overview.core.cluster import (
     Voter,
     check_nodes,
@@ -45,6 +46,7 @@ class Observations(Struct, frozen=True, kw_only=True):
 
     has_leader: bool
     voters: Sequence[Voter]
+    overload_lags_s: Mapping[str, float] = {}
     autoscalers: Sequence[AutoscalerStatus] = ()
     gateway_reports: Mapping[str, GatewayReport] | None = None
     registry_mirrors: Sequence[str] = ()
@@ -72,6 +74,8 @@ def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
 
 def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[Finding]:
     yield from check_quorum(observed.voters, has_leader=observed.has_leader)
+    yield from check_overload(observed.overload_lags_s)
+    yield from check_evictions(view)
     yield from check_versions(view)
     yield from check_root_rotation(view)
     yield from check_signing_keys(view)

@@ -45,7 +45,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("node_id", "raft_id", "term", "leader", "commit_index", "applied_index", "version", "schema", "auto_unlock_error")
+    __slots__ = ("node_id", "raft_id", "term", "leader", "commit_index", "applied_index", "version", "schema", "auto_unlock_error", "lag_s", "is_overloaded")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     RAFT_ID_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -55,6 +55,8 @@ class StatusResponse(_message.Message):
     VERSION_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_FIELD_NUMBER: _ClassVar[int]
     AUTO_UNLOCK_ERROR_FIELD_NUMBER: _ClassVar[int]
+    LAG_S_FIELD_NUMBER: _ClassVar[int]
+    IS_OVERLOADED_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     raft_id: int
     term: int
@@ -64,4 +66,6 @@ class StatusResponse(_message.Message):
     version: str
     schema: int
     auto_unlock_error: str
-    def __init__(self, node_id: _Optional[str] = ..., raft_id: _Optional[int] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., version: _Optional[str] = ..., schema: _Optional[int] = ..., auto_unlock_error: _Optional[str] = ...) -> None: ...
+    lag_s: float
+    is_overloaded: bool
+    def __init__(self, node_id: _Optional[str] = ..., raft_id: _Optional[int] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., version: _Optional[str] = ..., schema: _Optional[int] = ..., auto_unlock_error: _Optional[str] = ..., lag_s: _Optional[float] = ..., is_overloaded: _Optional[bool] = ...) -> None: ...

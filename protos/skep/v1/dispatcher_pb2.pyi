@@ -65,7 +65,7 @@ class SessionRequest(_message.Message):
     def __init__(self, description: _Optional[_Union[ApiValue, _Mapping]] = ..., previous_session_id: _Optional[str] = ..., address: _Optional[str] = ..., manager_address: _Optional[str] = ..., data_path_address: _Optional[str] = ...) -> None: ...
 
 class SessionMessage(_message.Message):
-    __slots__ = ("leader", "session_id", "heartbeat_period_ms", "managers", "role", "root_certificates", "renew_certificate", "availability", "trust_policy", "has_access_policy")
+    __slots__ = ("leader", "session_id", "heartbeat_period_ms", "managers", "role", "root_certificates", "renew_certificate", "availability", "trust_policy", "has_access_policy", "reconnect_window_ms")
     LEADER_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
@@ -76,6 +76,7 @@ class SessionMessage(_message.Message):
     AVAILABILITY_FIELD_NUMBER: _ClassVar[int]
     TRUST_POLICY_FIELD_NUMBER: _ClassVar[int]
     HAS_ACCESS_POLICY_FIELD_NUMBER: _ClassVar[int]
+    RECONNECT_WINDOW_MS_FIELD_NUMBER: _ClassVar[int]
     leader: Manager
     session_id: str
     heartbeat_period_ms: int
@@ -86,7 +87,8 @@ class SessionMessage(_message.Message):
     availability: NodeAvailability
     trust_policy: bytes
     has_access_policy: bool
-    def __init__(self, leader: _Optional[_Union[Manager, _Mapping]] = ..., session_id: _Optional[str] = ..., heartbeat_period_ms: _Optional[int] = ..., managers: _Optional[_Iterable[_Union[Manager, _Mapping]]] = ..., role: _Optional[_Union[NodeRole, str]] = ..., root_certificates: _Optional[bytes] = ..., renew_certificate: _Optional[bool] = ..., availability: _Optional[_Union[NodeAvailability, str]] = ..., trust_policy: _Optional[bytes] = ..., has_access_policy: _Optional[bool] = ...) -> None: ...
+    reconnect_window_ms: int
+    def __init__(self, leader: _Optional[_Union[Manager, _Mapping]] = ..., session_id: _Optional[str] = ..., heartbeat_period_ms: _Optional[int] = ..., managers: _Optional[_Iterable[_Union[Manager, _Mapping]]] = ..., role: _Optional[_Union[NodeRole, str]] = ..., root_certificates: _Optional[bytes] = ..., renew_certificate: _Optional[bool] = ..., availability: _Optional[_Union[NodeAvailability, str]] = ..., trust_policy: _Optional[bytes] = ..., has_access_policy: _Optional[bool] = ..., reconnect_window_ms: _Optional[int] = ...) -> None: ...
 
 class Manager(_message.Message):
     __slots__ = ("node_id", "address", "weight")

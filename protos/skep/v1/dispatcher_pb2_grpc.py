@@ -72,7 +72,7 @@ class DispatcherServicer:
         ends with the session, which without heartbeats is after a few periods. A changed description
         needs a new session.
         Errors: NOT_FOUND or PERMISSION_DENIED if the node was removed from the cluster, UNAVAILABLE
-        without a leader.
+        without a leader, or with `skep-retry-after` if too many nodes register at once.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

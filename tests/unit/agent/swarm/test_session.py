@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 import pytest
 
 from agent.core.peers import ManagerPeers
 from agent.ports.dispatcher import LeaderRedirect, SessionMessage, SessionRequest
 from agent.swarm.session import ManagerSession, SessionEnv
-from api.errors import NotFound, SkepError, Unavailable
+from api.errors import NotFound, Overloaded, SkepError, Unavailable
 from api.types.nodes import NodeDescription
 from pki.channels import Credentials
 from process.notifier import Notifier
@@ -23,26 +24,29 @@ BOTH = (("m1", ONE), ("m2", TWO))
 
 
 class SessionHarness:
-    """A session with fakes; randomness is always 0, so the first peer is tried first."""
+    """A session with fakes; randomness is 0 by default, so the first peer is tried first."""
 
     def __init__(self) -> None:
         self.managers = {ONE: FakeManager(), TWO: FakeManager()}
         self.dispatchers = FakeDispatchers(dict(self.managers))
         self.clock = FakeClock()
         self.hostname = "a"
+        self.random = 0.0
         self.renewed = Notifier()
         self.credentials = Credentials(b"", b"chain", b"")
         self.received: list[SessionMessage] = []
         self.losses: list[SkepError] = []
+        self.heartbeat_delays_s: list[float] = []
         env = SessionEnv(
             dispatchers=self.dispatchers,
             clock=self.clock,
-            random=lambda: 0.0,
+            random=lambda: self.random,
             credentials=lambda: self.credentials,
             credentials_changed=self._until_outdated,
             build_request=self._register,
             on_message=self._on_message,
             on_session_lost=self.losses.append,
+            before_heartbeat=self.heartbeat_delays_s.append,
         )
         self.session = ManagerSession(env, ManagerPeers().with_managers(BOTH))
 
@@ -95,7 +99,7 @@ async def test_session_messages_are_passed_to_node(harness: SessionHarness) -> N
 async def test_heartbeats_are_sent_within_period(harness: SessionHarness) -> None:
     await harness.registered()
     for count in range(1, 4):
-        await asyncio.sleep(0)
+        await until(lambda n=count: len(harness.heartbeat_delays_s) == n)  # type: ignore[misc] # bound
         harness.clock.advance(5.0)
         await until(lambda n=count: len(harness.managers[ONE].heartbeats) == n)  # type: ignore[misc] # bound
 
@@ -201,6 +205,65 @@ async def test_reconnect_backoff_grows(harness: SessionHarness) -> None:
         assert count - 1 == len(harness.losses)
         harness.clock.advance(0.02)
         await until(lambda n=count: len(harness.losses) == n)  # type: ignore[misc] # bound
+
+
+async def _let_run() -> None:
+    for _ in range(50):
+        await asyncio.sleep(0)
+
+
+async def _advance(harness: SessionHarness, seconds: float) -> None:
+    await _let_run()
+    harness.clock.advance(seconds)
+    await _let_run()
+
+
+async def test_refused_registration_waits_and_keeps_its_connection(harness: SessionHarness) -> None:
+    harness.managers[ONE].messages.put_nowait(Overloaded("too many registrations", 7))
+
+    await _advance(harness, 6.9)
+    assert len(harness.managers[ONE].registrations) == 1
+    await _advance(harness, 0.2)
+
+    await harness.registered(2)
+    assert (harness.dispatchers.tried, harness.losses) == ([ONE], [])
+
+
+async def test_return_after_a_lost_session_is_spread(harness: SessionHarness) -> None:
+    await harness.registered(
+        message=replace(session_message("s1", managers=BOTH), reconnect_window_s=10)
+    )
+    harness.random = 0.5
+    harness.managers[ONE].messages.put_nowait(None)
+
+    await _advance(harness, 5)
+    assert harness.dispatchers.tried == [ONE]
+    await _advance(harness, 0.1)
+
+    assert harness.dispatchers.tried == [ONE, TWO]
+
+
+async def test_session_with_a_slow_leader_is_kept(harness: SessionHarness) -> None:
+    await harness.registered()
+    harness.managers[ONE].answers_heartbeats = False
+    for _ in range(10):
+        harness.managers[TWO].messages.put_nowait(LeaderRedirect("m1", ONE))
+        await _advance(harness, 8)
+
+    assert len(harness.managers[TWO].registrations) == 9
+    assert (len(harness.managers[ONE].registrations), harness.losses) == (1, [])
+
+
+async def test_frozen_leader_is_left_for_the_new_one(harness: SessionHarness) -> None:
+    await harness.registered()
+    harness.managers[ONE].answers_heartbeats = False
+    harness.managers[TWO].messages.put_nowait(session_message("probe", managers=BOTH))
+
+    await _advance(harness, 5)
+    await _advance(harness, 2)
+
+    await harness.registered(2, at=TWO)
+    await until(lambda: harness.received[-1].session_id == "s2")
 
 
 async def test_pause_is_sent_only_with_session(harness: SessionHarness) -> None:

@@ -12,18 +12,38 @@ def _table() -> SessionTable:
     return SessionTable(period_s=5, lost_grace_s=2)
 
 
-def test_extend_deadlines_delays_expiry() -> None:
-    """A manager that was stopped or overloaded must not mark all nodes as down."""
-    sessions = SessionTable(5.0, 2.0)
-    sessions.register("a", "s1", 0.0)
-    sessions.register("b", "s2", 0.0)
-    sessions.mark_disconnected("b", "s2", 1.0)
+def test_broken_connection_does_not_count_while_the_manager_is_behind() -> None:
+    """An agent of an older release drops its connection to a manager that answers late."""
+    sessions = _table()
+    sessions.register("n", "s", 0)
+    sessions.mark_disconnected("n", "s", 1)
 
-    sessions.extend_deadlines(20.0)
+    assert sessions.expire(14, is_behind=True) == []
+    assert sessions.expire(15, is_behind=True) == ["n"]
 
-    assert [] == sessions.expire(22.5)
-    assert ["b"] == sessions.expire(23.0)
-    assert ["a"] == sessions.expire(35.0)
+
+def test_excused_node_expires_when_its_excuse_ends() -> None:
+    sessions = _table()
+    sessions.wait_for("n", 0)
+    sessions.excuse("n", 40)
+
+    assert sessions.expire(39) == []
+    assert sessions.expire(40) == ["n"]
+
+
+def test_awaited_nodes_do_not_expire_while_others_still_register() -> None:
+    sessions = _table()
+    nodes = [f"n{number}" for number in range(10)]
+    for node in nodes:
+        sessions.wait_for(node, 0)
+
+    for turn, node in enumerate(nodes[:6], 1):
+        assert sessions.expire(turn * 10) == []
+        sessions.register(node, "s", turn * 10)
+        sessions.remove(node)
+
+    assert sessions.expire(74) == []
+    assert sessions.expire(75) == nodes[6:]
 
 
 def test_node_is_down_after_three_missed_heartbeats() -> None:

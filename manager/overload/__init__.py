@@ -1,0 +1,19 @@
+"""Overload slows a manager down, and never breaks the cluster.
+
+Each part cuts one feedback loop, in which a delay causes more work:
+
+    a late heartbeat marks a node down      core/node_clock.py     the leader's delay does not count
+    a late Raft heartbeat starts an         heartbeat_repeater.py  a thread repeats the last one
+      election
+    a burst of requests stalls the loop     admission.py           bounded queues, served in slices
+    all agents register at once             core/cluster_size.py   they spread over a window
+    many lost nodes restart many tasks      core/evictions.py      nodes go down at a limited rate
+
+`monitor.py` owns the queues, and measures how far the manager is behind (`core/lag.py`).
+`middleware.py` applies the queues to HTTP requests, by lane (`core/lanes.py`).
+
+Invariants:
+- A queue refuses work before any of it is done, and says when to try again.
+- A node that is dead is marked down in the end, however slow the leader is.
+- Nothing here is stored except a node's status, so a new leader starts from the nodes alone.
+"""

@@ -1,0 +1,95 @@
+"""A bounded queue that admits work in order, and only as fast as the event loop keeps up."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+
+from api.errors import Overloaded
+from manager.overload.core.retry_hints import RetryHints
+from process.clock import Clock
+from process.time_slice import TimeSlice
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class QueueLimits:
+    """How many callers may be in the block, how many may wait for it, and for how long."""
+
+    max_active: int
+    max_waiting: int
+    max_wait_s: float
+
+
+class AdmissionQueue:
+    """`async with queue:` waits for the caller's turn. Errors: Overloaded, before the block runs.
+
+    A limit on concurrency alone would not protect the event loop, since work that never awaits is
+    never concurrent. So the queue also admits callers for only one time slice in each iteration.
+    """
+
+    def __init__(self, name: str, limits: QueueLimits, clock: Clock) -> None:
+        self.name = name
+        self.refusal_count = 0
+        self._limits = limits
+        self._clock = clock
+        self._slots = asyncio.Semaphore(limits.max_active)
+        self._hints = RetryHints()
+        # When each waiting caller arrived, oldest first.
+        self._arrivals_s: dict[object, float] = {}
+        self._time_slice = TimeSlice()
+        self._is_slice_requested = False
+
+    @property
+    def waiting_count(self) -> int:
+        """The number of callers that wait."""
+        return len(self._arrivals_s)
+
+    @property
+    def wait_s(self) -> float:
+        """How long the caller at the head has waited; 0 if the queue is empty."""
+        now_s = self._clock.now_s()
+        return now_s - next(iter(self._arrivals_s.values()), now_s)
+
+    def refuse(self) -> Overloaded:
+        """Count a refusal, and return its error."""
+        self.refusal_count += 1
+        return Overloaded(f"too many {self.name}", self._hints.reserve_turn_s(self._clock.now_s()))
+
+    async def __aenter__(self) -> None:
+        if self._arrivals_s or self._slots.locked() or self._time_slice.is_over():
+            await self._wait_in_queue()
+        else:
+            await self._slots.acquire()
+
+    async def __aexit__(self, *_: object) -> None:
+        self._slots.release()
+
+    async def _wait_in_queue(self) -> None:
+        if self.waiting_count >= self._limits.max_waiting:
+            raise self.refuse()
+        ticket = object()
+        self._arrivals_s[ticket] = arrived_s = self._clock.now_s()
+        try:
+            async with asyncio.timeout(self._limits.max_wait_s):
+                await self._acquire_in_slice()
+        except TimeoutError:
+            raise self.refuse() from None
+        finally:
+            del self._arrivals_s[ticket]
+        self._hints.record_admission(arrived_s, self._clock.now_s())
+
+    async def _acquire_in_slice(self) -> None:
+        await self._slots.acquire()
+        try:
+            while self._time_slice.is_over():
+                if not self._is_slice_requested:
+                    # The callback runs just before the first of the callers that yield here.
+                    self._is_slice_requested = True
+                    asyncio.get_running_loop().call_soon(self._start_slice)
+                await asyncio.sleep(0)
+        except BaseException:
+            self._slots.release()
+            raise
+
+    def _start_slice(self) -> None:
+        self._time_slice, self._is_slice_requested = TimeSlice(), False

@@ -1,0 +1,1 @@
+"""Pure decisions about overload: lag, lanes, retry hints, deadlines and evictions."""

@@ -1,0 +1,40 @@
+"""The measure of how far a manager is behind, and its episodes of overload."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+OVERLOAD_LAG_S: Final = 0.5
+"""A manager is overloaded while most work waits at least this long."""
+_SAMPLE_COUNT: Final = 9
+# An episode ends after this long without lag, so that a load that comes in waves is one episode.
+_RECOVERY_S: Final = 10.0
+
+
+class LagMeter:
+    """Turns samples of how long work waits into the lag, which is the median of the latest ones.
+
+    A single stall is no episode of overload, but the manager counts as behind for a while after it.
+
+    Units:   now_s is seconds of a monotonic clock.
+    """
+
+    def __init__(self) -> None:
+        self._samples = deque([0.0] * _SAMPLE_COUNT, maxlen=_SAMPLE_COUNT)
+        self._behind_until_s = self._overloaded_until_s = float("-inf")
+        self.lag_s = 0.0
+        self.is_behind = False
+        """Whether any recent work has waited long, so that peers may have timed out."""
+        self.is_overloaded = False
+
+    def record(self, wait_s: float, now_s: float) -> None:
+        """Add a sample."""
+        self._samples.append(wait_s)
+        self.lag_s = sorted(self._samples)[_SAMPLE_COUNT // 2]
+        if max(wait_s, self.lag_s) >= OVERLOAD_LAG_S:
+            self._behind_until_s = now_s + _RECOVERY_S
+        if self.lag_s >= OVERLOAD_LAG_S:
+            self._overloaded_until_s = now_s + _RECOVERY_S
+        self.is_behind = now_s < self._behind_until_s
+        self.is_overloaded = now_s < self._overloaded_until_s

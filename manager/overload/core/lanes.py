@@ -1,0 +1,44 @@
+"""The lanes of HTTP requests. Each has its own queue, so a flood in one leaves the others open."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+from api.access.operation import Operation, Reach, Transfer
+
+
+class Lane(StrEnum):
+    """A kind of request. The value names its queue in metrics and messages."""
+
+    STATUS = "status requests"
+    """Shows what is wrong."""
+    RELIEF = "updates and removals"
+    """Takes load away, or is the read that such a command starts with."""
+    PUBLIC = "logins"
+    """Needs no login, so anyone can send it."""
+    STREAM = "streams"
+    ORDINARY = "requests"
+
+
+_LANES: Final = {
+    **dict.fromkeys(
+        ("ClusterOverview", "ClusterStatus", "SystemInfo", "HealthLive", "HealthReady", "Metrics"),
+        Lane.STATUS,
+    ),
+    **dict.fromkeys(
+        ("ServiceInspect", "ServiceUpdate", "ServiceDelete", "NodeInspect", "NodeUpdate"),
+        Lane.RELIEF,
+    ),
+}
+
+
+def choose_lane(operation: Operation | None) -> Lane:
+    """Return the lane of an operation; None stands for an unknown route."""
+    if operation is None:
+        return Lane.ORDINARY
+    if (lane := _LANES.get(operation.name)) is not None:
+        return lane
+    if operation.transfer is not Transfer.BUFFERED:
+        return Lane.STREAM
+    return Lane.PUBLIC if operation.reach is Reach.PUBLIC else Lane.ORDINARY

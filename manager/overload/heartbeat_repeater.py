@@ -1,0 +1,122 @@
+"""Repeat Raft's heartbeats from a thread, while the event loop is too busy to send them.
+
+A busy leader and a dead one are equally silent, but replacing a busy leader only adds work: every
+agent registers again. A thread gets the interpreter within a millisecond, even during a long
+computation, so it can tell the peers that this manager lives. A frozen process stays silent.
+
+The thread only sends copies of messages that Raft has already sent. Raft tolerates duplicates, so
+a copy cannot affect safety, and peers of any release accept it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import time
+from collections.abc import AsyncIterator, Callable, Mapping
+from typing import Final
+
+import uvloop
+
+from manager.core.raft.messages import Message, MessageKind
+from manager.ports.transport import RaftTransport, TransportEvents
+from process.tasks import finish_in_thread, wait_first
+
+# Raft sends a heartbeat every 0.1 s, and a follower campaigns after 0.7 s without one.
+_CHECK_INTERVAL_S: Final = 0.1
+_OVERDUE_S: Final = 0.15
+MAX_STALL_S: Final = 15.0
+"""A manager whose event loop has stood still for this long is stuck, and should be replaced."""
+
+
+class HeartbeatRepeater:
+    """Implements `RaftTransport` by wrapping one. The thread has a second one, on its own loop.
+
+    get_leader: returns the Raft id of the leader that this member knows. The thread calls it.
+    """
+
+    def __init__(
+        self,
+        create_transport: Callable[[], RaftTransport],
+        get_leader: Callable[[], int],
+        now_s: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._create_transport = create_transport
+        self._transport = create_transport()
+        self._get_leader = get_leader
+        self._now_s = now_s
+        # The thread reads these two, so they are replaced and never changed in place.
+        self._addresses: Mapping[int, str] = {}
+        self._last_sent: Mapping[int, tuple[Message, float]] = {}
+        self._has_peers = asyncio.Event()
+        self._should_stop = threading.Event()
+
+    def set_addresses(self, addresses: Mapping[int, str]) -> None:
+        """Replace all peer addresses."""
+        self._addresses = dict(addresses)
+        self._transport.set_addresses(addresses)
+
+    def set_address(self, raft_id: int, address: str) -> None:
+        """Set the address of one member."""
+        self._addresses = {**self._addresses, raft_id: address}
+        self._transport.set_address(raft_id, address)
+
+    def send(self, message: Message) -> None:
+        """Queue a message, and remember it if it is a heartbeat or the reply to one."""
+        self._transport.send(message)
+        if message.kind is MessageKind.HEARTBEAT or message.kind is MessageKind.HEARTBEAT_REPLY:
+            self._last_sent = {**self._last_sent, message.to: (message, self._now_s())}
+            self._has_peers.set()
+
+    async def send_snapshot(self, message: Message, chunks: AsyncIterator[bytes]) -> None:
+        """Send a snapshot. Errors: SnapshotNotSent."""
+        await self._transport.send_snapshot(message, chunks)
+
+    async def run(self, events: TransportEvents) -> None:
+        """Send messages until cancelled. The only manager of a cluster starts no thread."""
+        await wait_first(self._transport.run(events), self._run_thread())
+
+    def list_overdue(self) -> list[Message]:
+        """Return the messages to repeat now: those between this member and the current leader."""
+        now_s, leader = self._now_s(), self._get_leader()
+        return [
+            message
+            for message, sent_s in self._last_sent.values()
+            if _OVERDUE_S < now_s - sent_s < MAX_STALL_S
+            and leader == (message.sender if message.kind is MessageKind.HEARTBEAT else message.to)
+        ]
+
+    async def _run_thread(self) -> None:
+        await self._has_peers.wait()
+        thread = threading.Thread(
+            target=lambda: uvloop.run(self._repeat()), name="raft.repeater", daemon=True
+        )
+        thread.start()
+        try:
+            await asyncio.get_running_loop().create_future()
+        finally:
+            self._should_stop.set()
+            await finish_in_thread(thread.join)
+
+    async def _repeat(self) -> None:
+        transport = self._create_transport()
+
+        async def repeat_overdue() -> None:
+            while not self._should_stop.is_set():
+                # Connect in advance: during a stall, a handshake would take too long.
+                transport.set_addresses(self._addresses)
+                for message in self.list_overdue():
+                    transport.send(message)
+                await asyncio.sleep(_CHECK_INTERVAL_S)
+
+        await wait_first(transport.run(_IgnoredEvents()), repeat_overdue())
+
+
+class _IgnoredEvents:
+    """Implements `TransportEvents` for the thread. The main transport reports the same events."""
+
+    def on_unreachable(self, raft_id: int) -> None:
+        pass
+
+    def on_removed(self) -> None:
+        pass

@@ -1,0 +1,89 @@
+"""A manager's admission queues, and the loop that measures its lag."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import structlog
+
+from manager.overload.admission import AdmissionQueue, QueueLimits
+from manager.overload.core.lag import LagMeter
+from manager.overload.core.lanes import Lane
+from manager.ports.metrics import Gauge
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+MAX_REQUESTS: Final = 1000
+"""The limit of HTTP requests in flight, in each lane."""
+# Each wait ends before its caller gives up: a follower waits 30 s for the leader's response, and
+# an agent of release 0.2 waits 5 s for a session and 10 s for the response to a report.
+_REQUEST_LIMITS: Final = QueueLimits(max_active=64, max_waiting=MAX_REQUESTS, max_wait_s=15)
+_REGISTRATION_LIMITS: Final = QueueLimits(max_active=64, max_waiting=1000, max_wait_s=3)
+_REPORT_LIMITS: Final = QueueLimits(max_active=256, max_waiting=10_000, max_wait_s=8)
+_SAMPLE_INTERVAL_S: Final = 0.5
+
+
+class LoadMonitor:
+    """Measures how long work waits: for the event loop, or in any of the queues."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self.meter = LagMeter()
+        self.registrations = AdmissionQueue("registrations", _REGISTRATION_LIMITS, clock)
+        self.task_reports = AdmissionQueue("task reports", _REPORT_LIMITS, clock)
+        self.requests = {lane: AdmissionQueue(lane, _REQUEST_LIMITS, clock) for lane in Lane}
+        self._queues = (self.registrations, self.task_reports, *self.requests.values())
+
+    async def run(self) -> None:
+        """Take samples, and log the start and the end of each episode, until cancelled."""
+        while True:
+            while not self.meter.is_overloaded:
+                await self._sample()
+            log.warning("manager.overloaded", lag_s=round(self.meter.lag_s, 1))
+            started_s, earlier_refusals, max_lag_s = (
+                self._clock.now_s(),
+                self._count_refusals(),
+                0.0,
+            )
+            while self.meter.is_overloaded:
+                max_lag_s = max(max_lag_s, self.meter.lag_s)
+                await self._sample()
+            log.info(
+                "manager.recovered",
+                after_s=round(self._clock.now_s() - started_s),
+                max_lag_s=round(max_lag_s, 1),
+                refusals=self._count_refusals() - earlier_refusals,
+            )
+
+    def collect_gauges(self) -> Iterator[Gauge]:
+        """Yield the lag, and the state of the queues."""
+        meter = self.meter
+        yield Gauge("skep_manager_lag_seconds", "How long work waits.", [((), meter.lag_s)])
+        yield Gauge(
+            "skep_manager_overloaded",
+            "1 during an episode of overload.",
+            [((), float(meter.is_overloaded))],
+        )
+        yield Gauge(
+            "skep_manager_queue_length",
+            "Callers that wait for admission.",
+            [((queue.name,), queue.waiting_count) for queue in self._queues],
+            ("queue",),
+        )
+        yield Gauge(
+            "skep_manager_queue_refusals",
+            "Callers refused since the start.",
+            [((queue.name,), queue.refusal_count) for queue in self._queues],
+            ("queue",),
+        )
+
+    async def _sample(self) -> None:
+        due_s = self._clock.now_s() + _SAMPLE_INTERVAL_S
+        await self._clock.sleep(_SAMPLE_INTERVAL_S)
+        now_s = self._clock.now_s()
+        self.meter.record(max(now_s - due_s, *(queue.wait_s for queue in self._queues)), now_s)
+
+    def _count_refusals(self) -> int:
+        return sum(queue.refusal_count for queue in self._queues)

@@ -1,0 +1,43 @@
+"""Stop on a signal within a fixed time, however busy the event loop is."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+from typing import Final
+
+import structlog
+
+log = structlog.get_logger(__name__)
+
+STOP_TIMEOUT_S: Final = 8.0
+"""Less than the ten seconds after which the daemon kills its manager."""
+
+
+def stop_on_signal(timeout_s: float = STOP_TIMEOUT_S) -> asyncio.Event:
+    """Return an event that is set on SIGTERM or SIGINT; exit `timeout_s` later at the latest.
+
+    The handlers are Python's, not the event loop's, so they also run during a long callback.
+    """
+    stop = asyncio.Event()
+    loop = asyncio.get_running_loop()
+
+    def on_signal(*_: object) -> None:
+        remaining_s, _interval_s = signal.getitimer(signal.ITIMER_REAL)
+        if not remaining_s and not loop.is_closed():
+            signal.setitimer(signal.ITIMER_REAL, timeout_s)
+            loop.call_soon_threadsafe(stop.set)
+
+    signal.signal(signal.SIGALRM, _exit_now)
+    for signum in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(signum, on_signal)
+    return stop
+
+
+def _exit_now(*_: object) -> None:
+    """Exit without clean-up. Every acknowledged write is on disk already."""
+    try:
+        log.warning("manager.stop_forced")
+    finally:
+        os._exit(0)
