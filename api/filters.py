@@ -65,6 +65,9 @@ class Filters(Mapping[str, tuple[str, ...]]):
         raise InvalidFilter(f"{key}=[{' '.join(sorted(values))}]")
 
 
+_NO_FILTERS = Filters()
+
+
 def parse_filters(text: str) -> Filters:
     """Parse the filters of a query string: `{"k": {"v": true}}` or the older `{"k": ["v"]}`.
 
@@ -73,7 +76,7 @@ def parse_filters(text: str) -> Filters:
     Errors:  InvalidArgument for any other text.
     """
     if not text:
-        return Filters()
+        return _NO_FILTERS
     try:
         decoded = msgspec.json.decode(text)
     except (msgspec.DecodeError, RecursionError, UnicodeError) as error:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass
 
 import msgspec
 
@@ -11,6 +10,7 @@ from agent.core.addresses import split_host_port
 from agent.core.swarm_status import format_ping_header, get_local_node_state, is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
+from agent.swarm.shared_call import SharedCall
 from api.errors import SkepError
 from api.swarm_errors import NoLeader
 from api.types.swarm import PeerNode, SwarmInfo
@@ -19,12 +19,13 @@ _MANAGER_TIMEOUT_S = 3.0
 _LEADER_TIMEOUT_S = 1.5
 
 
-@dataclass(frozen=True, slots=True)
 class SwarmView:
     """Implements the engine's `Cluster`."""
 
-    membership: SwarmMembership
-    manager: LocalManagerClient
+    def __init__(self, membership: SwarmMembership, manager: LocalManagerClient) -> None:
+        self.membership = membership
+        self.manager = manager
+        self._cluster_info = SharedCall(self._fetch_cluster_info)
 
     def ping_state(self) -> str:
         """Return the value of the `Swarm` header of GET /_ping."""
@@ -54,27 +55,30 @@ class SwarmView:
         )
 
     async def _add_cluster_info(self, local_info: SwarmInfo) -> SwarmInfo:
-        try:
-            async with asyncio.timeout(_MANAGER_TIMEOUT_S):
-                response = await fetch(self.manager, ManagerRequest(b"GET", b"/info"))
-                reason = await self._fetch_not_ready_reason()
-            if response.status != 200:
-                return msgspec.structs.replace(
-                    local_info, Error=_parse_error_message(response.body)
-                )
-            manager_info = msgspec.json.decode(response.body, type=SwarmInfo)
-        except (SkepError, TimeoutError, msgspec.MsgspecError) as error:
-            return msgspec.structs.replace(
-                local_info, Error=str(error) or "the manager does not answer"
-            )
+        manager_info = await self._cluster_info.run()
+        if isinstance(manager_info, str):
+            return msgspec.structs.replace(local_info, Error=manager_info)
         return msgspec.structs.replace(
             local_info,
             Nodes=manager_info.Nodes,
             Managers=manager_info.Managers,
             Cluster=manager_info.Cluster,
-            Error=local_info.Error or manager_info.Error or reason,
+            Error=local_info.Error or manager_info.Error,
             Warnings=manager_info.Warnings,
         )
+
+    async def _fetch_cluster_info(self) -> SwarmInfo | str:
+        """Return the manager's part of the status, or the reason why it is missing."""
+        try:
+            async with asyncio.timeout(_MANAGER_TIMEOUT_S):
+                response = await fetch(self.manager, ManagerRequest(b"GET", b"/info"))
+                reason = await self._fetch_not_ready_reason()
+            if response.status != 200:
+                return _parse_error_message(response.body)
+            info = msgspec.json.decode(response.body, type=SwarmInfo)
+        except (SkepError, TimeoutError, msgspec.MsgspecError) as error:
+            return str(error) or "the manager does not answer"
+        return msgspec.structs.replace(info, Error=info.Error or reason)
 
     async def _fetch_not_ready_reason(self) -> str:
         """Return why the manager is not ready; a timeout means that it has found no leader."""

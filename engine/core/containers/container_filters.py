@@ -55,6 +55,8 @@ class ResolvedFilters:
 
 def check_list_filters(filters: ContainerFilters) -> None:
     """Validate the filters of GET /containers/json. Errors: InvalidFilter, InvalidArgument."""
+    if not filters:
+        return
     _check_keys(filters, _TIME_KEYS | _PORT_KEYS | _PREDICATES.keys())
     for value in filters.get("status", ()):
         if value not in _STATUSES:
