@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
 
@@ -14,13 +14,12 @@ from api.access.control import PageNotFound
 from api.access.operation import Operation, Server
 from api.access.table import find_operation
 from api.errors import Conflict, NotFound, SkepError, Unavailable
-from api.http.bodies import read_body, replay_body
+from api.http.bodies import EncodedJsonResponse, read_body, replay_body
 from api.http.principals import get_principal
 from api.swarm_errors import NoLeader
 from api.versions import format_version
 from manager.ports.leadership import ApiRequest, ApiResponse, LeaderClient, Leadership
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
-from process.tasks import race
 
 # An election takes a second or two; a longer wait means that there is no quorum.
 LEADER_WAIT_S = 4.0
@@ -133,7 +132,7 @@ class LeaderProxy:
             and response.status < HTTPStatus.INTERNAL_SERVER_ERROR
             and not _is_unknown_route(response)
         ):
-            await _send_response(send, response)
+            await _send_response(scope, receive, send, response)
         else:
             await self._app(scope, receive, send)
 
@@ -176,39 +175,34 @@ class LeaderProxy:
                 raise NotLeader from error
             raise
         _check_leader_has_operation(scope, response)
-        await _send_response(send, response)
+        await _send_response(scope, receive, send, response)
 
     async def _forward(self, address: str, request: ApiRequest) -> ApiResponse:
         """Forward a request and return the response; give up if the leader changes.
 
         Errors:  NotDone; OutcomeUnknown without a response.
         """
-        if not await self._run_while_leader(
-            address, self._leader_client.connect(address), grace_s=0
-        ):
-            raise NotLeader
-        forward_task = asyncio.ensure_future(self._leader_client.forward(address, request))
-        if not await self._run_while_leader(address, forward_task, grace_s=_RESPONSE_GRACE_S):
-            raise OutcomeUnknown
-        return forward_task.result()
+        is_sent = False
 
-    async def _run_while_leader(
-        self, address: str, work: Awaitable[object], grace_s: float
-    ) -> bool:
-        """Run `work`; return whether it finished before the manager at `address` lost leadership.
+        async def expire_with_leadership() -> None:
+            await self._leadership.wait_leader_lost(address)
+            if not deadline.expired():
+                grace_s = _RESPONSE_GRACE_S if is_sent else 0
+                deadline.reschedule(asyncio.get_running_loop().time() + grace_s)
 
-        grace_s: how long it may continue after that.
-        Errors:  any error that `work` raises.
-        """
-        leadership_lost = asyncio.wait_for(
-            self._leadership.wait_leader_lost(address), _FORWARD_TIMEOUT_S
-        )
-        async with race(work, leadership_lost) as (task, _):
-            if not task.done():
-                await asyncio.wait((task,), timeout=grace_s)
-            if task.done():
-                task.result()
-            return task.done()
+        deadline = asyncio.timeout(_FORWARD_TIMEOUT_S)
+        watcher = asyncio.create_task(expire_with_leadership())
+        try:
+            async with deadline:
+                await self._leader_client.connect(address)
+                if watcher.done():
+                    raise NotLeader
+                is_sent = True
+                return await self._leader_client.forward(address, request)
+        except TimeoutError:
+            raise (OutcomeUnknown() if is_sent else NotLeader()) from None
+        finally:
+            watcher.cancel()
 
 
 def _find_server(method: str, path: str) -> Server:
@@ -244,7 +238,11 @@ def _to_api_request(scope: Scope, body: bytes) -> ApiRequest:
     )
 
 
-async def _send_response(send: Send, response: ApiResponse) -> None:
+async def _send_response(scope: Scope, receive: Receive, send: Send, response: ApiResponse) -> None:
     headers = list(response.headers)
+    buffered = EncodedJsonResponse(response.body, response.status)
+    if headers == buffered.raw_headers:  # the usual case, which takes one write
+        await buffered(scope, receive, send)
+        return
     await send({"type": "http.response.start", "status": response.status, "headers": headers})
     await send({"type": "http.response.body", "body": response.body, "more_body": False})
