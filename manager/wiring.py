@@ -68,6 +68,7 @@ from manager.tunnel.forwarder import TunnelForwarder
 from manager.tunnel.rpc import TunnelService, order_dial
 from manager.tunnel.tunnels import Tunnels
 from pki.channels import Credentials
+from process.bursts import BurstCoalescer
 from process.clock import Clock, SystemClock
 from process.lazy_imports import lazy_imports
 from process.malloc import limit_malloc_arenas
@@ -126,6 +127,9 @@ LAZY_ROUTES: LazyRoutes = {
     traefik: ("/cluster/traefik",),
     trust: ("/cluster/trust*",),
 }
+
+# The longest delay of the control loops during a burst of writes.
+_WATCH_DELAY_S = 0.02
 
 
 async def run(
@@ -219,7 +223,9 @@ def _wire(
         return tls.open_channel(local_address(options.listen) if is_self else address)
 
     node_id, raft_log = bootstrapped.identity.node_id, bootstrapped.log
-    store = access.source.store = ReplicatedStore(time.time_ns)
+    store = access.source.store = ReplicatedStore(
+        time.time_ns, wakeups=BurstCoalescer(_WATCH_DELAY_S)
+    )
     load = LoadMonitor(clock)
     metrics = PrometheusMetrics(lambda: (*collect_gauges(consensus, store), *load.collect_gauges()))
     client = ManagerClient(open_channel)

@@ -20,6 +20,7 @@ from manager.core.raft.messages import (
 from manager.ports.state_machine import StateMachine
 
 _BATCH_SIZE = 32
+_BATCH_BYTES = 128 << 10
 
 
 class Applier:
@@ -63,11 +64,14 @@ class Applier:
         if not self._queue:
             return False
         message, offset = self._queue.popleft()
-        entries = message.entries[offset : offset + _BATCH_SIZE]
-        for entry in entries:
+        limit_bytes = self._applied_bytes + _BATCH_BYTES
+        for entry in message.entries[offset : offset + _BATCH_SIZE]:
             self._apply(entry)
-        if offset + len(entries) < len(message.entries):
-            self._queue.appendleft((message, offset + len(entries)))
+            offset += 1
+            if self._applied_bytes >= limit_bytes:
+                break
+        if offset < len(message.entries):
+            self._queue.appendleft((message, offset))
         else:
             for response in message.responses:
                 self._deliver(response)

@@ -9,6 +9,7 @@ import structlog
 
 from manager.consensus.applier import Applier
 from manager.consensus.barriers import ReadBarriers
+from manager.consensus.commit_notices import CommitNoticeFilter
 from manager.consensus.driver import RaftDriver
 from manager.consensus.inbound import PeerReceiver
 from manager.consensus.leadership import LeaderState, LeaderTracker
@@ -61,6 +62,7 @@ class Consensus:
         self._raft_id = stored.raft_id
         self._storage = log
         self._transport = transport
+        self._commit_notices = CommitNoticeFilter(transport.send)
         self._state_machine = machine
         self._clock = clock
         self._cache = LogCache(stored)
@@ -196,6 +198,7 @@ class Consensus:
             raise NotDone(error.message) from error
         assert entry_id is not None, "proposals are not forwarded"
         outcome = self._proposals.wait(entry_id)
+        self._commit_notices.count_proposal(self._clock.now_s())
         self._driver.process_now()
         return await outcome
 
@@ -204,7 +207,9 @@ class Consensus:
 
         Errors:  NoLeader, after `read_timeout_s`.
         """
-        await self._barriers.wait(self._clock.now_s())
+        # Only a ready leader knows of every entry that earlier terms have committed.
+        if not (self._leadership.state.is_ready_leader and self._raft.is_current_alone()):
+            await self._barriers.wait(self._clock.now_s())
 
     # Leadership and status
 
@@ -329,7 +334,7 @@ class Consensus:
             if self._group is not None:
                 self._group.create_task(self._send_snapshot(message), name="raft.send_snapshot")
         else:
-            self._transport.send(message)
+            self._commit_notices.send(message)
 
     async def _send_snapshot(self, message: Message) -> None:
         assert message.snapshot is not None
@@ -395,6 +400,7 @@ def _build_raft_config(
         max_inflight_bytes=settings.max_inflight_bytes,
         max_uncommitted_bytes=settings.max_uncommitted_bytes,
         max_entry_bytes=settings.max_entry_bytes,
+        thrifty_reads=True,
         async_storage_writes=True,
         forward_proposals=False,
     )

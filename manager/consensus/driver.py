@@ -107,6 +107,7 @@ class RaftDriver:
                 if time.monotonic() >= deadline_s:
                     self.wake()
                     return
+            self._is_scheduled = False  # the work of any `wake` meanwhile is done
         except BaseException as error:
             self._has_stopped = True
             self._on_failure(error)

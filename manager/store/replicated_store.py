@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
@@ -29,6 +30,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import MAX_PENDING_EVENTS, Mailbox, Watchers, WatchFilter
 from manager.ports.outcomes import NotDone, OutcomeUnknown
 from manager.ports.proposer import Proposer
+from process.bursts import BurstCoalescer
 
 R = TypeVar("R")
 
@@ -60,9 +62,17 @@ class ReplicatedStore:
     """The cluster's state on this manager, and the only way to change it.
 
     Consensus applies committed entries to it. Updates complete only while `run` is running.
+
+    wakeups: wakes each watcher once for many entries during a burst of writes.
     """
 
-    def __init__(self, now_ns: Callable[[], int], limits: EntryLimits | None = None) -> None:
+    def __init__(
+        self,
+        now_ns: Callable[[], int],
+        limits: EntryLimits | None = None,
+        wakeups: BurstCoalescer | None = None,
+    ) -> None:
+        self._wakeups = wakeups
         self._clock_ns = now_ns
         self._time = LeaderTime()
         self._limits = limits or EntryLimits()
@@ -108,7 +118,7 @@ class ReplicatedStore:
         To miss nothing, pass the version of a view as `since`, or call `view` and `watch` without
         an await between them. Errors: LaggedBehind if the history starts after `since`.
         """
-        return StoreWatch(self._watchers, filters, since, limit)
+        return StoreWatch(self._watchers, filters, since, limit, self._wakeups)
 
     @property
     def history_start(self) -> int:
@@ -224,6 +234,8 @@ class ReplicatedStore:
             # The entry is applied, so the callers need not wait for `propose` to return.
             for batch in self._in_flight_batches:
                 batch.mark_committed()
+        if self._wakeups is not None:
+            self._wakeups.count_event(time.monotonic())
         self._watchers.publish(index, applied.events)
         self.change_count += len(applied.events)
 
@@ -271,10 +283,12 @@ class StoreWatch:
         filters: tuple[WatchFilter[Any], ...],
         since: int | None,
         limit: int,
+        wakeups: BurstCoalescer | None,
     ) -> None:
         self._watchers = watchers
         self._wakeup = asyncio.Event()
-        self._mailbox: Mailbox = watchers.add(filters, self._wakeup.set, since=since, limit=limit)
+        wake = self._wakeup.set if wakeups is None else partial(wakeups.call, self._wakeup.set)
+        self._mailbox: Mailbox = watchers.add(filters, wake, since=since, limit=limit)
 
     def __enter__(self) -> StoreWatch:
         return self

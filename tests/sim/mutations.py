@@ -76,7 +76,7 @@ def heartbeats_carry_the_whole_commit_index(patch: pytest.MonkeyPatch, plan: Pla
             )
         )  # fmt: skip
 
-    patch.setattr(replication, "_send_heartbeat", send_heartbeat)
+    patch.setattr(replication, "send_heartbeat", send_heartbeat)
     return plan
 
 
@@ -142,7 +142,7 @@ def reads_skip_the_quorum_check(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
         del state
         return True
 
-    patch.setattr(reads, "_is_only_voter", is_only_voter)
+    patch.setattr(reads, "is_only_voter", is_only_voter)
     return plan
 
 

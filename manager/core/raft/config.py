@@ -36,6 +36,7 @@ class MemberConfig:
     max_uncommitted_bytes:  proposals of this leader that are not committed; more are dropped.
     max_apply_bytes:     committed entries returned in a `Ready` and not applied yet.
     max_entry_bytes:     data of one proposal.
+    thrifty_reads:       confirm a read with as few messages as possible: see reads.py.
     async_storage_writes:  etcd's AsyncStorageWrites: send storage work to workers as messages, so
                            that a leader writes to disk and replicates in parallel.
     """
@@ -54,6 +55,7 @@ class MemberConfig:
     check_quorum: bool = True
     pre_vote: bool = True
     read_mode: ReadMode = ReadMode.SAFE
+    thrifty_reads: bool = False
     async_storage_writes: bool = False
     forward_proposals: bool = True
     validate_conf_changes: bool = True

@@ -115,6 +115,12 @@ class Raft:
         else:
             follower.forward(state, request)
 
+    def is_current_alone(self) -> bool:
+        """Return whether this leader is the only voter, and has applied all committed entries."""
+        state = self._state
+        is_applied = state.log.applied == state.log.committed
+        return is_applied and state.role is RaftRole.LEADER and reads.is_only_voter(state)
+
     def transfer_leader(self, to: int) -> None:
         """Transfer leadership to a voter, within one election timeout. Ignored without a leader."""
         state = self._state

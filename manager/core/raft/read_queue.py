@@ -20,13 +20,16 @@ class ReadQueue:
     """Pending reads in arrival order. Heartbeats and their replies carry a sequence number.
 
     The leader assigns these numbers, because two members may send the same request context.
+
+    last_quorum: the members that confirmed the last read.
     """
 
-    __slots__ = ("_next_sequence", "before_first_commit", "pending")
+    __slots__ = ("_next_sequence", "before_first_commit", "last_quorum", "pending")
 
     def __init__(self) -> None:
         self._next_sequence = 1
         self.before_first_commit: list[Message] = []
+        self.last_quorum: dict[int, bool] = {}
         self.pending: dict[int, PendingRead] = {}
 
     def add(self, request: Message, index: int, leader: int) -> bytes:

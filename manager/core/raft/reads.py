@@ -1,4 +1,13 @@
-"""Linearizable reads with ReadIndex, on the leader (Raft thesis §6.4)."""
+"""Linearizable reads with ReadIndex, on the leader (Raft thesis §6.4).
+
+A read is safe once each member of a quorum was still in the leader's term after the read began.
+With `thrifty_reads`, two rules save messages:
+
+- A follower that asks for a read index counts towards the quorum. It discards the reply if it has
+  reached a later term, so accepting the reply proves as much as acknowledging a heartbeat.
+- The leader sends heartbeats only to the members that confirmed the last read. If one of them
+  fails, the next periodic heartbeat, which goes to all members, confirms the read.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +15,7 @@ from manager.core.raft.config import ReadMode
 from manager.core.raft.messages import NONE, Message, MessageKind
 from manager.core.raft.quorum import VoteResult
 from manager.core.raft.ready import ReadState
-from manager.core.raft.replication import broadcast_heartbeat
+from manager.core.raft.replication import broadcast_heartbeat, send_heartbeat
 from manager.core.raft.state import RaftState
 
 
@@ -15,10 +24,10 @@ def handle_read_index(state: RaftState, request: Message) -> None:
     if not state.has_committed_in_term():
         # Before this term's first commit, the commit index may be behind an earlier leader's.
         state.reads.before_first_commit.append(request)
-    elif _is_only_voter(state) or _has_lease(state):
+    elif is_only_voter(state) or _has_lease(state) or _is_quorum_with_reader(state, request):
         _respond(state, request, state.log.committed)
     else:
-        broadcast_heartbeat(state, state.reads.add(request, state.log.committed, state.id))
+        _request_acks(state, state.reads.add(request, state.log.committed, state.id))
 
 
 def release_pending(state: RaftState) -> None:
@@ -33,12 +42,32 @@ def handle_heartbeat_ack(state: RaftState, sender: int, context: bytes) -> None:
     """Record a heartbeat ack, and respond to the reads that a quorum has confirmed."""
     read = state.reads.acknowledge(context, sender)
     if read and state.tracker.tally_votes(read.acks) is VoteResult.WON:
+        state.reads.last_quorum = read.acks
         for confirmed_read in state.reads.release(context):
             _respond(state, confirmed_read.request, confirmed_read.index)
 
 
-def _is_only_voter(state: RaftState) -> bool:
+def is_only_voter(state: RaftState) -> bool:
+    """Return whether this member alone is a quorum."""
     return state.tracker.is_singleton() and state.id in state.tracker.config.voters
+
+
+def _is_quorum_with_reader(state: RaftState, request: Message) -> bool:
+    return _is_thrifty_quorum(state, {state.id: True, request.sender: True})
+
+
+def _is_thrifty_quorum(state: RaftState, members: dict[int, bool]) -> bool:
+    return state.config.thrifty_reads and state.tracker.tally_votes(members) is VoteResult.WON
+
+
+def _request_acks(state: RaftState, context: bytes) -> None:
+    quorum = state.reads.last_quorum
+    if not _is_thrifty_quorum(state, quorum):
+        broadcast_heartbeat(state, context)
+        return
+    for id_ in state.tracker.ids:
+        if id_ != state.id and id_ in quorum:
+            send_heartbeat(state, id_, context)
 
 
 def _has_lease(state: RaftState) -> bool:

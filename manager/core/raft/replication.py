@@ -61,7 +61,25 @@ def broadcast_heartbeat(state: RaftState, context: bytes) -> None:
     """Send all members a heartbeat; `context` confirms a read."""
     for id_ in state.tracker.ids:
         if id_ != state.id:
-            _send_heartbeat(state, id_, context)
+            send_heartbeat(state, id_, context)
+
+
+def send_heartbeat(state: RaftState, to: int, context: bytes) -> None:
+    """Send one member a heartbeat; `context` confirms a read."""
+    # The member's log may differ beyond `match`, so do not report more than that as committed.
+    peer = state.tracker.peers[to]
+    commit = min(peer.match, state.log.committed)
+    state.send(
+        Message(
+            kind=MessageKind.HEARTBEAT,
+            to=to,
+            sender=state.id,
+            term=state.term,
+            commit=commit,
+            context=context,
+        )
+    )
+    peer.record_sent_commit(commit)
 
 
 def maybe_commit(state: RaftState) -> bool:
@@ -105,20 +123,3 @@ def _send_snapshot(state: RaftState, to: int, peer: Progress) -> bool:
         )
     )
     return True
-
-
-def _send_heartbeat(state: RaftState, to: int, context: bytes) -> None:
-    # The member's log may differ beyond `match`, so do not report more than that as committed.
-    peer = state.tracker.peers[to]
-    commit = min(peer.match, state.log.committed)
-    state.send(
-        Message(
-            kind=MessageKind.HEARTBEAT,
-            to=to,
-            sender=state.id,
-            term=state.term,
-            commit=commit,
-            context=context,
-        )
-    )
-    peer.record_sent_commit(commit)

@@ -101,6 +101,7 @@ class Member:
             applied=snapshot.meta.index,
             max_message_bytes=200,
             max_inflight_messages=4,
+            thrifty_reads=self.driver.is_async,  # as a manager combines them
             async_storage_writes=self.driver.is_async,
             step_down_on_removal=False,
         )

@@ -205,3 +205,84 @@ def test_read_sent_to_a_deposed_leader_is_not_served_in_its_next_term() -> None:
     cluster.tick(1, 3)
 
     assert [] == cluster.reads[1]
+
+
+def record_messages(cluster: RaftGroup) -> list[tuple[MessageKind, int]]:
+    """Return a list that gets the kind and receiver of each further message."""
+    sent: list[tuple[MessageKind, int]] = []
+    cluster.is_lost = lambda message: bool(sent.append((message.kind, message.to)))
+    return sent
+
+
+def test_thrifty_read_of_a_follower_takes_one_round_trip_among_three() -> None:
+    cluster = RaftGroup(thrifty_reads=True)
+    cluster.elect(1)
+    sent = record_messages(cluster)
+
+    cluster[3].read_index(b"r")
+    cluster.settle()
+
+    assert cluster.reads[3] == [(2, b"r")]
+    assert sent == [(MessageKind.READ_INDEX, 1), (MessageKind.READ_INDEX_REPLY, 3)]
+
+
+def test_thrifty_read_of_a_follower_needs_a_third_member_among_five() -> None:
+    cluster = RaftGroup(voters=5, thrifty_reads=True)
+    cluster.elect(1)
+    cluster.is_lost = lambda sent: sent.kind is MessageKind.HEARTBEAT and sent.to != 2
+
+    cluster[2].read_index(b"r")
+    cluster.settle()
+
+    assert cluster.reads[2] == []
+
+
+def test_follower_in_a_later_term_discards_the_read_index_of_a_deposed_leader() -> None:
+    cluster = RaftGroup(check_quorum=False, thrifty_reads=True)
+    cluster.elect(1)
+    cluster[3].read_index(b"r")
+    cluster.isolate(1)
+    cluster.elect(2)
+
+    cluster[3].step(message(MessageKind.READ_INDEX_REPLY, to=3, sender=1, term=2, context=b"r"))
+    cluster.settle()
+
+    assert cluster.reads[3] == []
+
+
+def test_thrifty_read_of_the_leader_asks_only_the_last_quorum() -> None:
+    cluster = RaftGroup(thrifty_reads=True)
+    cluster.elect(1)
+    cluster[1].read_index(b"a")
+    cluster.settle()
+    sent = record_messages(cluster)
+
+    cluster[1].read_index(b"b")
+    cluster.settle()
+
+    assert cluster.reads[1] == [(2, b"a"), (2, b"b")]
+    assert sent == [(MessageKind.HEARTBEAT, 2), (MessageKind.HEARTBEAT_REPLY, 1)]
+
+
+def test_next_heartbeat_confirms_a_thrifty_read_whose_quorum_has_failed() -> None:
+    cluster = RaftGroup(thrifty_reads=True)
+    cluster.elect(1)
+    cluster[1].read_index(b"a")
+    cluster.settle()
+    cluster.isolate(2)
+
+    cluster[1].read_index(b"b")
+    cluster.settle()
+    before = list(cluster.reads[1])
+    cluster.tick(1)
+
+    assert before == [(2, b"a")]
+    assert cluster.reads[1] == [(2, b"a"), (2, b"b")]
+
+
+@pytest.mark.parametrize(("voters", "expected"), [(1, True), (2, False)])
+def test_only_a_single_voter_is_current_without_asking(voters: int, expected: bool) -> None:
+    cluster = RaftGroup(voters=voters)
+    cluster.elect(1)
+
+    assert cluster[1].is_current_alone() is expected

@@ -1,0 +1,43 @@
+"""Run callbacks at once while events are rare, and together while they come in a burst."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+_SPACING_S = 1 / 150
+_BURST_S = 30 * _SPACING_S
+
+
+class BurstCoalescer:
+    """Defers callbacks by up to `delay_s` while there are more than 150 events a second.
+
+    Thirty events may come at any rate, so that a short exchange is never delayed.
+    """
+
+    def __init__(self, delay_s: float) -> None:
+        self._delay_s = delay_s
+        self._paid_until_s = 0.0  # when the events so far would have ended, at the allowed rate
+        self._callbacks: dict[Callable[[], None], None] = {}
+        self.is_bursting = False
+        """Whether the last event was part of a burst."""
+
+    def count_event(self, now_s: float) -> None:
+        """Record an event."""
+        paid_until_s = max(self._paid_until_s, now_s) + _SPACING_S
+        self.is_bursting = paid_until_s > now_s + _BURST_S
+        self._paid_until_s = min(paid_until_s, now_s + _BURST_S)
+
+    def call(self, callback: Callable[[], None]) -> None:
+        """Run a callback now, or after the delay. Equal deferred callbacks run once."""
+        if not self.is_bursting:
+            callback()
+            return
+        if not self._callbacks:
+            asyncio.get_running_loop().call_later(self._delay_s, self._flush)
+        self._callbacks[callback] = None
+
+    def _flush(self) -> None:
+        callbacks, self._callbacks = self._callbacks, {}
+        for callback in callbacks:
+            callback()
