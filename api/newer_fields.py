@@ -40,7 +40,8 @@ def _reset(value: Any, path: Sequence[str]) -> Any:
     current = getattr(value, name)
     if not current:
         return value
-    return replace(value, **{name: _reset(current, rest) if rest else _default(value, name)})
+    changed = _reset(current, rest) if rest else _default(value, name)
+    return value if changed is current else replace(value, **{name: changed})
 
 
 def _default(value: Struct, name: str) -> Any:

@@ -1,36 +1,42 @@
 """`python -m bench.swarm_control`: benchmark the managers' HTTP API, from request to fsync.
 
-The writes create services without replicas, each synced to disk before its response. The first part
-alternates between single-manager swarms of Skep and, if installed, dockerd. The second part runs
-managers as separate processes with mutual TLS. Prints each result with its target, and exits with 1
-if a target is missed.
+`one` and `three` compare swarms of that many managers with dockerd's, through the daemons' sockets
+and in alternating rounds. `processes` measures Skep's managers without daemons. Each write is
+synced to disk before its response. Prints each result with its target, and exits with 1 if a target
+is missed.
 """
 
 from __future__ import annotations
 
 import argparse
-import asyncio
-import json
 import os
 import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
-from itertools import count
 from pathlib import Path
 
-from bench.swarms import swarms
+from bench.api import Connection
+from bench.load import Client, repeat_get, run_load
+from bench.swarm_clients import (
+    build_service_spec,
+    create_secrets,
+    create_services,
+    inspect_service,
+    update_service,
+)
+from bench.swarms import Swarm, swarms
 from tests.integration.managers.conftest import is_settled
 from tests.integration.managers.joining import join
 from tests.integration.managers.process import ManagerProcess, wait_until
 
-_SECONDS = 5.0
-_ROUNDS = 5
-_ROUND_SECONDS = 2.0
-_numbers = count()
+_SECONDS = 3.0
+_ROUNDS = 3
+_ROUND_S = 1.0
+_WARM_UP_S = 0.2
 
 
 @dataclass(frozen=True)
@@ -57,88 +63,50 @@ class Measurement:
         if self.at_most is not None:
             target = f"at most {self.at_most:g}"
         mark = "MISSED" if self.is_missed else ""
-        return f"{self.name:<58} {self.value:>10.1f} {self.unit:<4} {target:<16} {mark}".rstrip()
+        return f"{self.name:<62} {self.value:>10.2f} {self.unit:<4} {target:<16} {mark}".rstrip()
 
 
-class Client:
-    """A keep-alive connection with minimal client overhead."""
+@dataclass(frozen=True)
+class RateCase:
+    """A rate to compare with dockerd's.
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader = reader
-        self._writer = writer
+    create_client:  takes the daemon's socket.
+    target:         the lowest ratio Skep / dockerd.
+    host:           0 for the leader, 1 for a follower.
+    """
 
-    @staticmethod
-    async def open(path: Path) -> Client:
-        """Connect."""
-        return Client(*await asyncio.open_unix_connection(str(path), limit=1 << 26))
+    name: str
+    create_client: Callable[[str], Client]
+    connections: int
+    target: float
+    host: int = 0
 
-    async def request(self, method: str, target: str, body: bytes = b"") -> bytes:
-        """Return the response body; raise RuntimeError on an HTTP error."""
-        head = f"{method} /v1.41{target} HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
-        self._writer.write(head.encode() + b"Content-Length: %d\r\n\r\n" % len(body) + body)
-        response = (await self._reader.readuntil(b"\r\n\r\n")).lower()
-        if b"transfer-encoding: chunked" in response:
-            content = await self._read_chunks()
-        else:
-            _, _, rest = response.partition(b"content-length: ")
-            content = await self._reader.readexactly(int(rest.split(b"\r\n", 1)[0]))
-        if not response.startswith(b"http/1.1 2"):
-            raise RuntimeError(f"{method} {target}: {response.decode()} {content.decode()}")
-        return content
-
-    def close(self) -> None:
-        """Disconnect."""
-        self._writer.close()
-
-    async def _read_chunks(self) -> bytes:
-        content = b""
-        while size := int(await self._reader.readuntil(b"\r\n"), 16):
-            content += (await self._reader.readexactly(size + 2))[:-2]
-        await self._reader.readexactly(2)
-        return content
+    def run(self, swarm: Swarm, seconds: float) -> float:
+        """Return the operations per second."""
+        path = str(swarm.hosts[self.host].socket)
+        clients = [self.create_client(path) for _ in range(self.connections)]
+        return run_load(path, clients, seconds).rate
 
 
-def new_service_body(replicas: int = 0) -> bytes:
-    """Return the JSON spec of a service with an unused name."""
-    return json.dumps(
-        {
-            "Name": f"bench-{next(_numbers)}",
-            "TaskTemplate": {"ContainerSpec": {"Image": "busybox:latest", "Args": ["sleep", "9"]}},
-            "Mode": {"Replicated": {"Replicas": replicas}},
-        }
-    ).encode()
-
-
-async def create_rate(
-    path: Path, connections: int, seconds: float = _SECONDS
-) -> tuple[float, float]:
-    """Return creates per second over concurrent connections, and their p99 in ms."""
-    clients = [await Client.open(path) for _ in range(connections)]
-    end_s = time.perf_counter() + seconds
-    times_s: list[float] = []
-
-    async def work(client: Client) -> None:
-        while (start_s := time.perf_counter()) < end_s:
-            await client.request("POST", "/services/create", new_service_body())
-            times_s.append(time.perf_counter() - start_s)
-
-    await asyncio.gather(*map(work, clients))
-    for client in clients:
-        client.close()
-    times_s.sort()
-    return len(times_s) / seconds, times_s[len(times_s) * 99 // 100] * 1000
-
-
-async def median_ms(path: Path, target: str, rounds: int = 30) -> float:
-    """Return how long a GET takes."""
-    client = await Client.open(path)
-    times_s = []
-    for _ in range(rounds):
-        start_s = time.perf_counter()
-        await client.request("GET", target)
-        times_s.append(time.perf_counter() - start_s)
-    client.close()
-    return sorted(times_s)[rounds // 2] * 1000
+_ONE_MANAGER = [
+    RateCase("_ping", lambda _: repeat_get("/_ping"), 16, 1.0),
+    RateCase("empty container list", lambda _: repeat_get("/containers/json"), 16, 1.0),
+    RateCase("info", lambda _: repeat_get("/info"), 16, 1.0),
+    RateCase("update service", update_service, 1, 1.2),
+    RateCase("update service", update_service, 16, 1.5),
+    RateCase("create secret", lambda _: create_secrets(), 1, 1.2),
+    RateCase("create service", lambda _: create_services(), 1, 1.2),
+    RateCase("create service", lambda _: create_services(), 16, 1.5),
+]
+_THREE_MANAGERS = [
+    RateCase(f"{name} at {place}", create_client, connections, target, host)
+    for name, create_client, connections, target in [
+        ("inspect service", inspect_service, 1, 1.0),
+        ("create service", lambda _: create_services(), 1, 1.2),
+        ("create service", lambda _: create_services(), 16, 4.0),
+    ]
+    for host, place in enumerate(["the leader", "a follower"])
+]
 
 
 @contextmanager
@@ -155,58 +123,61 @@ def run_managers(number: int) -> Iterator[list[ManagerProcess]]:
         yield managers
 
 
-async def measure_creates(path: Path, name: str, targets: dict[int, float]) -> list[Measurement]:
-    """Measure creates over one connection and over 16."""
-    results = []
-    for connections in (1, 16):
-        rate, p99_ms = await create_rate(path, connections)
-        title = f"{name}, {connections} connections: creates"
-        results.append(Measurement(title, rate, "/s", at_least=targets.get(connections)))
-        limit_ms = 50.0 if connections in targets else None
-        results.append(
-            Measurement(f"{name}, {connections} connections: p99", p99_ms, "ms", None, limit_ms)
-        )
-    return results
-
-
-async def measure_lists(path: Path, name: str) -> list[Measurement]:
-    """Measure inspecting one service and listing all."""
-    client = await Client.open(path)
-    services = json.loads(await client.request("GET", "/services"))
-    client.close()
-    one_ms = await median_ms(path, f"/services/{services[0]['ID']}")
-    all_ms = await median_ms(path, "/services", 10)
-    title = f"{name}: list of {len(services)} services, per 300"
+def measure_creates(path: str, name: str, min_rate: float | None = None) -> list[Measurement]:
+    """Measure creates over 16 connections."""
+    result = run_load(path, [create_services() for _ in range(16)], _SECONDS)
+    title = f"{name}, 16 connections"
     return [
-        Measurement(f"{name}: one service", one_ms, "ms"),
-        Measurement(title, all_ms * 300 / len(services), "ms", None, 5.0),
+        Measurement(f"{title}: creates", result.rate, "/s", at_least=min_rate),
+        Measurement(f"{title}: p99", result.percentile_ms(99), "ms", at_most=50.0),
     ]
 
 
-def measure_daemons(*, alone: bool) -> list[Measurement]:
-    """Measure creates per second through the sockets of Skep and dockerd."""
-    with swarms(alone=alone) as servers:
-        results = []
-        for connections in (1, 16):
-            rates: dict[str, list[float]] = {server.name: [] for server in servers}
-            for round_number in range(_ROUNDS + 1):
-                for server in servers:
-                    rate, _ = asyncio.run(
-                        create_rate(Path(server.socket), connections, _ROUND_SECONDS)
-                    )
-                    if round_number:  # the first round is a warm-up
-                        rates[server.name].append(rate)
-            medians = {name: statistics.median(samples) for name, samples in rates.items()}
-            results += [
-                Measurement(
-                    f"daemon of {name}, {connections} connections: creates",
-                    rate,
-                    "/s",
-                    at_least=medians.get("dockerd") if name == "skep" else None,
-                )
-                for name, rate in medians.items()
-            ]
-        return results
+def measure_list(path: str, name: str) -> Measurement:
+    """Measure listing all services."""
+    with closing(Connection(path)) as api:
+        count = len(api.call("GET", "/services"))
+    median_ms = run_load(path, [repeat_get("/services")], _ROUND_S).percentile_ms(50)
+    title = f"{name}: list of {count} services, per 300"
+    return Measurement(title, median_ms * 300 / count, "ms", at_most=5.0)
+
+
+def compare(case: RateCase, contenders: Sequence[Swarm], rounds: int) -> list[Measurement]:
+    """Return each swarm's median rate, and the ratio if there is a dockerd."""
+    for swarm in contenders:
+        case.run(swarm, _WARM_UP_S)
+    samples = [[case.run(swarm, _ROUND_S) for swarm in contenders] for _ in range(rounds)]
+    title = f"{len(contenders[0].hosts)} managers, {case.name} x{case.connections}"
+    results = [
+        Measurement(f"{title}: {swarm.name}", statistics.median(rates), "/s")
+        for swarm, rates in zip(contenders, zip(*samples, strict=True), strict=True)
+    ]
+    if len(results) == 2:
+        ratio = results[0].value / results[1].value
+        results.append(Measurement(f"{title}: ratio", ratio, "", at_least=case.target))
+    return results
+
+
+def measure_daemons(
+    managers: int, cases: Sequence[RateCase], options: argparse.Namespace
+) -> Iterator[Measurement]:
+    """Compare rates through the sockets of Skep and dockerd."""
+    with swarms(managers, alone=options.alone, managers=managers) as contenders:
+        for case in cases:
+            yield from compare(case, contenders, options.rounds)
+
+
+def measure_processes() -> Iterator[Measurement]:
+    """Measure managers that run without daemons."""
+    with run_managers(1) as [manager]:
+        yield from measure_creates(str(manager.socket), "one manager")
+        yield measure_list(str(manager.socket), "one manager")
+    with run_managers(3) as three:
+        yield from measure_creates(str(three[0].socket), "3 managers", 1000.0)
+        yield measure_list(str(three[1].socket), "3 managers, read from another")
+        yield measure_failover(three)
+    with run_managers(5) as five:
+        yield measure_failover(five)
 
 
 def measure_failover(cluster: list[ManagerProcess]) -> Measurement:
@@ -218,9 +189,7 @@ def measure_failover(cluster: list[ManagerProcess]) -> Measurement:
     leader.kill()
     start_s = time.monotonic()
     wait_until(
-        lambda: (
-            other.request("POST", "/services/create", json.loads(new_service_body())).status == 201
-        )
+        lambda: other.request("POST", "/services/create", build_service_spec()).status == 201
     )
     limit_s = 1.5 if len(cluster) == 3 else 3.0
     elapsed_s = time.monotonic() - start_s
@@ -233,24 +202,21 @@ def main() -> int:
     """Run all cases; return 1 if a target is missed."""
     parser = argparse.ArgumentParser(prog="bench.swarm_control", description=__doc__)
     parser.add_argument("--alone", action="store_true", help="measure only Skep")
+    parser.add_argument("--only", choices=("one", "three", "processes"), help="run one part")
+    parser.add_argument("--rounds", type=int, default=_ROUNDS, help="rounds of a second each")
     options = parser.parse_args()
+    parts = {"processes": measure_processes()}
     if os.geteuid() == 0:
-        results = measure_daemons(alone=options.alone)
+        parts["one"] = measure_daemons(1, _ONE_MANAGER, options)
+        parts["three"] = measure_daemons(3, _THREE_MANAGERS, options)
     else:
         sys.stderr.write("daemons need root: only managers are measured\n")
-        results = []
-    with run_managers(1) as [manager]:
-        results += asyncio.run(measure_creates(manager.socket, "one manager", {}))
-        results += asyncio.run(measure_lists(manager.socket, "one manager"))
-    with run_managers(3) as three:
-        results += asyncio.run(measure_creates(three[0].socket, "3 managers", {16: 1000.0}))
-        results += asyncio.run(measure_lists(three[1].socket, "3 managers, read from another"))
-        results.append(measure_failover(three))
-    with run_managers(5) as five:
-        results.append(measure_failover(five))
-    for result in results:
-        print(result.line())
-    return int(any(result.is_missed for result in results))
+    is_missed = False
+    for name, results in parts.items():
+        for result in results if options.only in (None, name) else ():
+            print(result.line(), flush=True)
+            is_missed |= result.is_missed
+    return int(is_missed)
 
 
 if __name__ == "__main__":

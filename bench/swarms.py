@@ -22,7 +22,7 @@ _LIMIT_S = 60.0
 
 @dataclass(frozen=True)
 class Swarm:
-    """Nodes that have the busybox image; the first is the only manager."""
+    """Nodes that have the busybox image; the first is a manager, and at first the leader."""
 
     name: str
     hosts: Cluster
@@ -57,7 +57,9 @@ class Swarm:
 
 
 @contextmanager
-def swarms(size: int = 1, flags: Sequence[str] = (), *, alone: bool) -> Iterator[list[Swarm]]:
+def swarms(
+    size: int = 1, flags: Sequence[str] = (), *, alone: bool, managers: int = 1
+) -> Iterator[list[Swarm]]:
     """Yield a Skep swarm and, if dockerd is installed and not `alone`, a dockerd swarm."""
     kinds: dict[str, type[Host]] = {"skep": Host}
     if not alone and Reference.is_installed():
@@ -69,19 +71,25 @@ def swarms(size: int = 1, flags: Sequence[str] = (), *, alone: bool) -> Iterator
             swarm = Swarm(name, stack.enter_context(hosts_on_a_lan(size, kind)), meter)
             for host in swarm.hosts:
                 host.flags = [*host.flags, *flags]
-            _init_swarm(swarm)
+            _init_swarm(swarm, managers)
             meter.add(swarm.hosts)
             contenders.append(swarm)
         yield contenders
 
 
-def _init_swarm(swarm: Swarm) -> None:
+def _init_swarm(swarm: Swarm, managers: int) -> None:
     """Start all hosts, join them by default settings, and load the image on each."""
     first, *others = swarm.hosts
     start_all(swarm.hosts)
     init_swarm(first, "--advertise-addr", first.address)
-    for other in others:
-        join(other, first, "worker", "--advertise-addr", other.address)
+    for number, other in enumerate(others, 1):
+        join(
+            other,
+            first,
+            "manager" if number < managers else "worker",
+            "--advertise-addr",
+            other.address,
+        )
     swarm.until_ready()
     archive = busybox_archive()
     with ThreadPoolExecutor(len(swarm.hosts)) as pool:
