@@ -40,15 +40,15 @@ def short_id(full_id: str) -> str:
     return full_id.rpartition(":")[2][:12]
 
 
-_BASE36_DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
+_BASE36_DIGITS = b"0123456789abcdefghijklmnopqrstuvwxyz"
 _OBJECT_ID_LENGTH = 25
+_DIGIT_BY_BYTE = (_BASE36_DIGITS * 8)[:256]
+_BIASED_BYTES = bytes(range(7 * 36, 256))  # they would make four digits more likely
 
 
 def new_object_id() -> str:
     """Return a new random identifier for a cluster object: 25 lower-case letters and digits."""
-    number = secrets.randbits(128)
-    digits = []
-    for _ in range(_OBJECT_ID_LENGTH):
-        number, digit = divmod(number, len(_BASE36_DIGITS))
-        digits.append(_BASE36_DIGITS[digit])
-    return "".join(digits)
+    digits = b""
+    while len(digits) < _OBJECT_ID_LENGTH:
+        digits += secrets.token_bytes(32).translate(_DIGIT_BY_BYTE, _BIASED_BYTES)
+    return digits[:_OBJECT_ID_LENGTH].decode()

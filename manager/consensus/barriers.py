@@ -18,7 +18,8 @@ class ReadBarriers:
     """Blocks readers until their read index is confirmed by the leader and applied locally.
 
     A reader joins the next round, never the round in flight, whose index may have been
-    determined before the read started.
+    determined before the read started. A response confirms the readers of its round and of all
+    earlier rounds, so reads complete even if each response takes longer than `retry_s`.
     """
 
     def __init__(
@@ -41,8 +42,7 @@ class ReadBarriers:
         self._timeout_s = timeout_s
         self._sequence = itertools.count(1)
         self._queued: list[_Waiter] = []
-        self._in_flight: list[_Waiter] = []
-        self._context = b""
+        self._in_flight: list[tuple[int, _Waiter]] = []  # each with the number of its first round
         self._last_request_s = 0.0
         # A heap of (read index, tie-breaker, waiters).
         self._confirmed: list[tuple[int, int, list[_Waiter]]] = []
@@ -72,10 +72,8 @@ class ReadBarriers:
     def on_read_states(self, states: Iterable[ReadState], now_s: float) -> None:
         """Handle read indexes that consensus has confirmed."""
         for state in states:
-            if self._in_flight and state.context == self._context:
-                waiters, self._in_flight = self._in_flight, []
-                heapq.heappush(self._confirmed, (state.index, next(self._sequence), waiters))
-                self._release_readers()
+            if state.context.startswith(self._prefix):
+                self._confirm(int.from_bytes(state.context.removeprefix(self._prefix)), state.index)
         if self._queued and not self._in_flight:
             self._start_round(now_s)
 
@@ -91,18 +89,25 @@ class ReadBarriers:
             self._start_round(now_s)
 
     def _start_round(self, now_s: float) -> None:
-        """Request one read index for all waiting readers; ignore responses to earlier rounds."""
-        self._in_flight = [waiter for waiter in self._in_flight + self._queued if not waiter.done()]
-        self._queued = []
+        """Request one read index for all waiting readers."""
+        number = next(self._sequence)
+        earlier = [(first, waiter) for first, waiter in self._in_flight if not waiter.done()]
+        joining = [waiter for waiter in self._queued if not waiter.done()]
+        self._in_flight, self._queued = earlier + [(number, waiter) for waiter in joining], []
         self._last_request_s = now_s
-        self._context = self._prefix + next(self._sequence).to_bytes(8, "big")
         if not self._in_flight:
             return
         try:
-            self._request_read_index(self._context)
+            self._request_read_index(self._prefix + number.to_bytes(8))
         except ProposalDropped:
             # There is no leader: requeue the readers, and let `tick` retry.
-            self._queued, self._in_flight = self._in_flight, []
+            self._queued, self._in_flight = [waiter for _, waiter in self._in_flight], []
+
+    def _confirm(self, number: int, index: int) -> None:
+        if waiters := [waiter for first, waiter in self._in_flight if first <= number]:
+            del self._in_flight[: len(waiters)]
+            heapq.heappush(self._confirmed, (index, next(self._sequence), waiters))
+            self._release_readers()
 
     def _release_readers(self) -> None:
         while self._confirmed and self._confirmed[0][0] <= self._applied_index:
