@@ -23,10 +23,20 @@ def without_newer_fields(
     """
     warnings = []
     for path, since in added.items():
-        if version < since and (changed := _reset(request, path.split("."))) != request:
+        if version >= since or _is_unset(request, names := path.split(".")):
+            continue
+        if (changed := _reset(request, names)) != request:
             request = changed
             warnings.append(f"{path} is ignored: it needs API v{format_version(since)} or newer")
     return request, warnings
+
+
+def _is_unset(value: Any, path: Sequence[str]) -> bool:
+    """Return whether a path ends at an empty value, without looking into lists and maps."""
+    for name in path:
+        if isinstance(value, Struct):
+            value = getattr(value, name)
+    return not value
 
 
 def _reset(value: Any, path: Sequence[str]) -> Any:
@@ -40,8 +50,7 @@ def _reset(value: Any, path: Sequence[str]) -> Any:
     current = getattr(value, name)
     if not current:
         return value
-    changed = _reset(current, rest) if rest else _default(value, name)
-    return value if changed is current else replace(value, **{name: changed})
+    return replace(value, **{name: _reset(current, rest) if rest else _default(value, name)})
 
 
 def _default(value: Struct, name: str) -> Any:

@@ -69,16 +69,27 @@ async def test_reader_waits_until_the_index_is_applied(leader: ReadIndexStub) ->
 
 
 async def test_responses_to_other_requests_are_ignored(leader: ReadIndexStub) -> None:
-    """Such as a response to an earlier process, or to a request that was retried."""
+    """Such as a response to an earlier process."""
     (reader,) = await leader.readers(1)
     leader.barriers.on_read_states([ReadState(index=0, context=b"other")], 0)
-    leader.barriers.tick(2)
-    leader.respond(0, position=0)
     await asyncio.sleep(0)
     assert not reader.done()
 
     leader.respond(0)
     await reader
+
+
+async def test_late_response_confirms_only_the_readers_of_its_round(leader: ReadIndexStub) -> None:
+    (early,) = await leader.readers(1)
+    (late,) = await leader.readers(1)
+    leader.barriers.tick(2)
+
+    leader.respond(0, position=0)
+    await early
+    assert not late.done()
+
+    leader.respond(0)
+    await late
 
 
 async def test_request_is_retried_once_there_is_a_leader(leader: ReadIndexStub) -> None:
