@@ -94,6 +94,38 @@ def _parse_dependency(item: str) -> Dependency | None:
     return Dependency(name, condition) if condition and _NAME.fullmatch(name) else None
 
 
+class Dependents:
+    """The services that depend on other services, by the names of their dependencies."""
+
+    def __init__(self) -> None:
+        self._names_by_id: dict[str, set[str]] = {}
+        self._ids_by_name: dict[str, set[str]] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._names_by_id)
+
+    def __contains__(self, service_id: str) -> bool:
+        return service_id in self._names_by_id
+
+    def track(self, service: Service) -> None:
+        """Record the dependencies of a new, changed or removed service."""
+        for name in self._names_by_id.pop(service.id, ()):
+            self._ids_by_name[name].discard(service.id)
+            if not self._ids_by_name[name]:
+                del self._ids_by_name[name]
+        if service.is_removed or LABEL not in service.spec.Labels:
+            return
+        names = self._names_by_id[service.id] = set()
+        for dependency in parse_dependencies(service.spec):
+            names.update(map(str.lower, _list_full_names(service.spec, dependency.name)))
+        for name in names:
+            self._ids_by_name.setdefault(name, set()).add(service.id)
+
+    def find(self, service_name: str) -> list[str]:
+        """Return the ids of the services that may depend on the service with this name."""
+        return sorted(self._ids_by_name.get(service_name.lower(), ()))
+
+
 def check_cycles(tx: Transaction, service: Service) -> None:
     """Reject a dependency cycle that includes the service. Errors: InvalidSpec."""
     # Breadth-first search. Maps each visited service id to the service that depends on it.
@@ -127,12 +159,16 @@ def describe_unmet_dependencies(view: View | Transaction, service: Service) -> s
 
 def find_service(view: View | Transaction, spec: ServiceSpec, name: str) -> Service | None:
     """Return the service with this name, looking in the stack of `spec` first."""
-    stack = spec.Labels.get(_STACK_LABEL, "")
-    for full_name in (f"{stack}_{name}", name) if stack else (name,):
+    for full_name in _list_full_names(spec, name):
         matches = view.services.by(name=full_name)
         if matches:
             return matches[0]
     return None
+
+
+def _list_full_names(spec: ServiceSpec, name: str) -> tuple[str, ...]:
+    stack = spec.Labels.get(_STACK_LABEL, "")
+    return (f"{stack}_{name}", name) if stack else (name,)
 
 
 def meets_condition(

@@ -18,6 +18,7 @@ from manager.core.store.watch import WatchFilter
 from manager.store.replicated_store import ReplicatedStore, StoreWatch
 from process.clock import Clock
 from process.tasks import wait_first
+from process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 
@@ -28,7 +29,7 @@ class Controller(Protocol):
     """The steps of a control loop. Only `reconcile` may await."""
 
     def resync(self, view: View) -> None:
-        """Rebuild the controller's state from the store."""
+        """Rebuild the controller's state from the store. Leave work on all tasks to `reconcile`."""
         ...
 
     def on_event(self, event: StoreEvent) -> None:
@@ -36,7 +37,11 @@ class Controller(Protocol):
         ...
 
     async def reconcile(self) -> float:
-        """Do the work that is due; return the delay in seconds until the next call, or NEVER."""
+        """Do the work that is due; return the delay in seconds until the next call, or NEVER.
+
+        When the call starts, `on_event` has received every change in `store.view()`. Long work is
+        split: return 0 to continue after other tasks have run.
+        """
         ...
 
 
@@ -59,9 +64,11 @@ async def run_controller(
                             controller.on_event(event)
                     else:
                         await asyncio.sleep(0)
+                    time_slice = TimeSlice(now_s=clock.now_s)
                     for events in iter(changes.poll, []):
                         for event in events:
                             controller.on_event(event)
+                        await time_slice.yield_if_over()
         except LaggedBehind as error:
             log.warning("loop.lagged", loop=type(controller).__name__, reason=error.message)
 

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from collections import OrderedDict
+from collections.abc import Iterator
+from heapq import heapify, heappop, heappush
+
 from manager.loops.controller import NEVER
 
 # A key cools down for this many times as long as its last run took, while changes accumulate.
@@ -11,39 +15,62 @@ _MIN_DURATION_S = 0.001
 
 
 class DelayQueue:
-    """Maps keys to the times at which they are due, in seconds on the monotonic clock."""
+    """Hands out keys once they are due, in seconds on the monotonic clock; first due, first out."""
 
     def __init__(self) -> None:
-        self._due: dict[str, float] = {}
+        self._ready: OrderedDict[str, None] = OrderedDict()
+        self._delayed: dict[str, float] = {}
+        # The entries of `_delayed` as (time, key), among outdated entries.
+        self._heap: list[tuple[float, str]] = []
         self._cooldowns: dict[str, float] = {}
 
     def add(self, key: str, at_s: float = 0.0) -> None:
         """Enqueue a key for time `at_s`, unless it is already due earlier."""
-        due_s = self._due.get(key)
-        if due_s is None or at_s < due_s:
-            self._due[key] = at_s
+        if key in self._ready:
+            return
+        at_s = max(at_s, self._cooldowns.get(key, 0.0))
+        if not at_s:
+            self._delayed.pop(key, None)
+            self._ready[key] = None
+        elif at_s < self._delayed.get(key, NEVER):
+            self._delay(key, at_s)
+
+    def iter_due(self, now_s: float) -> Iterator[str]:
+        """Remove and yield the keys that are due now. The caller may stop early, and add keys."""
+        while self._get_next_time_s() <= now_s:
+            _, key = heappop(self._heap)
+            del self._delayed[key]
+            self._ready[key] = None
+        for _ in range(len(self._ready)):
+            key, _value = self._ready.popitem(last=False)
+            self._cooldowns.pop(key, None)
+            yield key
 
     def pop_due(self, now_s: float) -> list[str]:
         """Remove and return the keys that are due."""
-        due = [
-            key
-            for key, at_s in self._due.items()
-            if at_s <= now_s and self._cooldowns.get(key, 0.0) <= now_s
-        ]
-        for key in due:
-            del self._due[key]
-            self._cooldowns.pop(key, None)
-        return due
+        return list(self.iter_due(now_s))
 
     def cool_down(self, key: str, started_s: float, now_s: float) -> None:
-        """Delay a key in proportion to the duration of the run that has just ended."""
+        """Delay the next `add` of a key in proportion to the run that has just ended."""
         if now_s - started_s >= _MIN_DURATION_S:
             self._cooldowns[key] = now_s + (now_s - started_s) * _COOLDOWN_FACTOR
 
     def delay_s(self, now_s: float) -> float:
         """Return the seconds until the next key is due."""
-        next_due_s = min(
-            (max(at_s, self._cooldowns.get(key, 0.0)) for key, at_s in self._due.items()),
-            default=NEVER,
-        )
-        return max(next_due_s - now_s, 0.0)
+        return 0.0 if self._ready else max(self._get_next_time_s() - now_s, 0.0)
+
+    def _delay(self, key: str, at_s: float) -> None:
+        if len(self._heap) > 2 * len(self._delayed):
+            self._heap = [(time_s, other) for other, time_s in self._delayed.items()]
+            heapify(self._heap)
+        self._delayed[key] = at_s
+        heappush(self._heap, (at_s, key))
+
+    def _get_next_time_s(self) -> float:
+        """Return the earliest time of a delayed key, whose entry is then at the top of the heap."""
+        while self._heap:
+            at_s, key = self._heap[0]
+            if self._delayed.get(key) == at_s:
+                return at_s
+            heappop(self._heap)
+        return NEVER

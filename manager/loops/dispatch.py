@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 
 from api.errors import SkepError
@@ -28,6 +29,12 @@ _CHUNK_SIZE = 100
 # updates: a node's changes accumulate for this long after its last update.
 _HIGH_LOAD_NODE_COUNT = 32
 _MIN_INTERVAL_S = 0.3
+# A message and the reports that answer it cost far more than a task in them. So under load, nodes
+# are served at this rate for as long as more changes arrive, and at least at this rate afterwards.
+_NODES_PER_S = 300
+_MIN_NODES_PER_PACED_TURN = 8
+_MAX_NODES_PER_TURN = 32
+_CHANGES_END_AFTER_S = 0.2
 
 StatusReport = tuple[str, TaskStatus]
 """A task's id and its status as reported by the node."""
@@ -36,7 +43,7 @@ StatusReport = tuple[str, TaskStatus]
 class DispatchLoop:
     """Serves one assignments stream per agent session. Runs only on the leader.
 
-    Nodes with changes are served one per iteration of the event loop. So an idle manager sends
+    Nodes with changes are served a few per iteration of the event loop. So an idle manager sends
     immediately, and under load a node's changes accumulate while it waits in the queue.
     """
 
@@ -46,7 +53,9 @@ class DispatchLoop:
         self._sessions = sessions
         self.driver_values = DriverValues()
         self._outboxes: dict[str, _Outbox] = {}
-        self._pending_nodes: dict[str, None] = {}
+        self._pending_nodes: OrderedDict[str, None] = OrderedDict()
+        self._has_new_changes = False
+        self._changed_s = self._served_s = -NEVER
 
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
@@ -65,6 +74,7 @@ class DispatchLoop:
         if outbox is not None and must_notify_node(event.old, task, event.action):
             outbox.add(task.id)
             self._pending_nodes[task.node_id] = None
+            self._has_new_changes = True
 
     def resend(self, node_id: str, task_id: str) -> None:
         """Compute a task's assignment again, after a change outside the store."""
@@ -73,17 +83,26 @@ class DispatchLoop:
             outbox.wake(self._clock.now_s())
 
     async def reconcile(self) -> float:
-        """Wake the stream of the next node that has pending changes."""
+        """Wake the streams of the next nodes that have pending changes."""
         if not self._pending_nodes:
             return NEVER
-        node_id, now_s = next(iter(self._pending_nodes)), self._clock.now_s()
-        outbox = self._outboxes.get(node_id)
-        if outbox is not None:
-            wait_s = outbox.woken_s + _MIN_INTERVAL_S - now_s
-            if wait_s > 0 and len(self._pending_nodes) > _HIGH_LOAD_NODE_COUNT:
-                return wait_s
-            outbox.wake(now_s)
-        del self._pending_nodes[node_id]
+        now_s = self._clock.now_s()
+        if self._has_new_changes:
+            self._has_new_changes, self._changed_s = False, now_s
+        is_loaded = len(self._pending_nodes) > _HIGH_LOAD_NODE_COUNT
+        count = int(min((now_s - self._served_s) * _NODES_PER_S, _MAX_NODES_PER_TURN))
+        is_paced = is_loaded and now_s < self._changed_s + _CHANGES_END_AFTER_S
+        if is_paced and count < _MIN_NODES_PER_PACED_TURN:
+            return (_MIN_NODES_PER_PACED_TURN - count) / _NODES_PER_S
+        for _ in range(min(max(count, 1), len(self._pending_nodes))):
+            node_id = next(iter(self._pending_nodes))
+            if (outbox := self._outboxes.get(node_id)) is not None:
+                wait_s = outbox.woken_s + _MIN_INTERVAL_S - now_s
+                if wait_s > 0 and is_loaded:
+                    return wait_s
+                outbox.wake(now_s)
+                self._served_s = now_s
+            del self._pending_nodes[node_id]
         return 0.0 if self._pending_nodes else NEVER
 
     async def assignments(
@@ -171,13 +190,14 @@ def _build_status_change(
     node_id: str, reports: Sequence[StatusReport]
 ) -> Callable[[Transaction], None]:
     def change(tx: Transaction) -> None:
+        tasks = tx.tasks
         for task_id, status in reports:
-            task = tx.tasks.get(task_id)
+            task = tasks.get(task_id)
             if (
                 task is not None
                 and (updated := apply_report(task, node_id, status, tx.now_ns)) is not task
             ):
-                tx.tasks.update(updated)
+                tasks.update(updated)
                 record_status(tx, task, updated)
 
     return change

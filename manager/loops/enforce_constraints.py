@@ -7,22 +7,24 @@ from functools import partial
 
 import structlog
 
-from manager.core.objects.node import Node
 from manager.core.objects.service import Service
+from manager.core.orchestrator.actions import RejectTask
 from manager.core.orchestrator.apply_actions import apply_action
 from manager.core.orchestrator.enforcer import enforce_constraints
+from manager.core.orchestrator.view import is_schedulable
 from manager.core.rollout.changes import active_rollout
 from manager.core.store.apply import StoreEvent
-from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
-from manager.loops.controller import NEVER, run_controller
+from manager.loops.controller import run_controller
+from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import isolate
-from manager.loops.orchestrate import is_equivalent_for_placement
+from manager.loops.orchestrate import is_equivalent_for_tasks
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
+from process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 
@@ -33,7 +35,9 @@ class ConstraintEnforcerLoop:
     def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store
         self._clock = clock
-        self._changed_nodes: dict[str, None] = {}
+        self._queue = DelayQueue()
+        # The nodes whose check waits until they take tasks again.
+        self._postponed_ids: set[str] = set()
 
     async def run(self) -> None:
         """Enforce constraints until cancelled."""
@@ -41,49 +45,59 @@ class ConstraintEnforcerLoop:
 
     def resync(self, view: View) -> None:
         """Enqueue all nodes."""
-        self._changed_nodes = {node.id: None for node in view.nodes}
+        for node in view.nodes:
+            self._queue.add(node.id)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Enqueue a node whose state, spec, role or description has changed."""
+        """Enqueue a node that was down, or whose spec, role or description has changed."""
         node, old = event.object, event.old
-        if event.action is Action.UPDATE and not is_equivalent_for_placement(old, node):
-            self._changed_nodes[node.id] = None
+        if node.id in self._postponed_ids or (old and not is_equivalent_for_tasks(old, node)):
+            self._queue.add(node.id)
 
     async def reconcile(self) -> float:
         """Shut down the tasks on the enqueued nodes that no longer satisfy their constraints."""
-        if not self._changed_nodes:
-            return NEVER
-        node_ids, self._changed_nodes = self._changed_nodes, {}
-        stopped_counts = await self._store.batch(
-            _build_enforce_change(node_id) for node_id in node_ids
-        )
-        for node_id, count in zip(node_ids, stopped_counts, strict=True):
-            if count:
-                log.info("node.no_longer_fits", node_id=node_id, tasks=count)
-        return NEVER
+        view, node_ids = self._store.view(), []
+        time_slice = TimeSlice(now_s=self._clock.now_s)
+        for node_id in self._queue.iter_due(self._clock.now_s()):
+            self._postponed_ids.discard(node_id)
+            if _plan_rejections(view, node_id):
+                node_ids.append(node_id)
+            if (node := view.nodes.get(node_id)) is not None and not is_schedulable(node):
+                self._postponed_ids.add(node_id)
+            if time_slice.is_over():
+                break
+        if node_ids:
+            counts = await self._store.batch(map(_build_enforce_change, node_ids))
+            self._postponed_ids.update(node_ids)  # a node may have become unknown before the commit
+            for node_id, count in zip(node_ids, counts, strict=True):
+                if count:
+                    log.info("node.no_longer_fits", node_id=node_id, tasks=count)
+        return self._queue.delay_s(self._clock.now_s())
 
 
-def _get_constraining_service(tx: Transaction, service_id: str) -> Service | None:
+def _plan_rejections(state: View | Transaction, node_id: str) -> list[RejectTask]:
+    node = state.nodes.get(node_id)
+    if node is not None and is_schedulable(node):
+        with isolate("node", node_id):
+            tasks = state.tasks.by(node=node_id)
+            return enforce_constraints(node, tasks, partial(_get_constraining_service, state))
+    return []
+
+
+def _get_constraining_service(state: View | Transaction, service_id: str) -> Service | None:
     """Return the service whose constraints apply to its tasks.
 
     Returns None during a global service's rollout, where each task's own constraints apply.
     """
-    rollout = active_rollout(tx, service_id)
-    return None if rollout is not None and rollout.is_global else tx.services.get(service_id)
+    rollout = active_rollout(state, service_id)
+    return None if rollout is not None and rollout.is_global else state.services.get(service_id)
 
 
 def _build_enforce_change(node_id: str) -> Callable[[Transaction], int]:
     """Return a change that stops a node's misplaced tasks, and returns their number."""
 
     def change(tx: Transaction) -> int:
-        node: Node | None = tx.nodes.get(node_id)
-        if node is None:
-            return 0
-        actions = []
-        with isolate("node", node_id):
-            actions = enforce_constraints(
-                node, tx.tasks.by(node=node_id), partial(_get_constraining_service, tx)
-            )
+        actions = _plan_rejections(tx, node_id)
         for action in actions:
             apply_action(tx, action)
         return len(actions)

@@ -7,15 +7,14 @@ global service, each node is a slot.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 
 import structlog
 
-from api.change_mode import is_reloadable
 from api.errors import Unavailable
 from api.ids import new_object_id
-from api.types.services import UpdateState
-from api.types.tasks import LEASE_ENDING, TaskState
-from manager.core.dependencies import LABEL as DEPENDS_ON_LABEL
+from api.types.tasks import TaskState
+from manager.core.dependencies import Dependents
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.access import AccessSettings
 from manager.core.objects.claim import Claim
@@ -25,8 +24,13 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import Action
 from manager.core.orchestrator.apply_actions import apply_action
+from manager.core.orchestrator.draft import get_slot_key
+from manager.core.orchestrator.omitted_slots import MAX_SLOTS_PER_PASS, SlotKey
 from manager.core.orchestrator.reconcile import reconcile
-from manager.core.orchestrator.view import is_temporarily_down
+from manager.core.orchestrator.replicated import get_replicas
+from manager.core.orchestrator.slot_index import SlotIndex, may_change_class
+from manager.core.orchestrator.slots import is_global
+from manager.core.orchestrator.view import ServiceView, is_temporarily_down, is_up
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action as StoreAction
 from manager.core.store.query import View
@@ -37,7 +41,6 @@ from manager.core.store.tables import (
     NODES,
     SERVICES,
     TASKS,
-    slot_key,
 )
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
@@ -48,20 +51,24 @@ from manager.loops.isolation import RETRY_S, isolate
 from manager.loops.service_views import (
     build_service_view,
     default_rebalance_policy,
-    get_abort_time_ns,
-    should_rebalance,
+    get_service,
+    list_slot_tasks,
+    may_omit_slots,
 )
-from manager.secrets.reload.core.progress import get_ready_ns
+from manager.loops.task_triggers import TaskTriggers
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
+from process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 
-# Maximum number of actions per transaction, and per call of `reconcile`.
-_CHUNK_SIZE = 100
-_MAX_ACTIONS = 1000
+_Change = Callable[[Transaction], None]
+
+_ACTIONS_PER_CHANGE = 100
+_CHANGES_PER_COMMIT = 10
+# A service with at most this many tasks and slots has no index: it is cheap to read in full.
+_SMALL_SERVICE_SIZE = 50
 _NS_PER_S = 1e9
-_FINISHED_STATES = frozenset({UpdateState.COMPLETED.value, UpdateState.ROLLBACK_COMPLETED.value})
 
 
 class OrchestrateLoop:
@@ -78,14 +85,21 @@ class OrchestrateLoop:
         self._clock = clock
         self._now_ns = now_ns
         self._new_id = new_id
-        self._queue = DelayQueue()
         self._nodes: dict[str, Node] = {}
-        self._draining_node_ids: set[str] = set()
-        self._have_nodes_changed = False
-        self._updating_cache_version = -1
-        self._updating_cache: dict[str, bool] = {}
-        # The ids of the services that depend on other services (see `DEPENDS_ON_LABEL`).
-        self._dependents: set[str] = set()
+        self._reset()
+
+    def _reset(self) -> None:
+        self._queue = DelayQueue()
+        self._triggers: TaskTriggers | None = None
+        self._dependents = Dependents()
+        self._indexes: dict[str, SlotIndex] = {}
+        # The uncommitted rest of each large plan.
+        self._backlogs: dict[str, list[_Change]] = {}
+        self._changed_node_ids: set[str] = set()
+        # As of their last plans: the services that any node's change may affect, and the services
+        # with tasks on a node that is being drained.
+        self._node_dependent_ids: set[str] = set()
+        self._drained_ids: set[str] = set()
 
     async def run(self) -> None:
         """Reconcile services until cancelled."""
@@ -101,30 +115,30 @@ class OrchestrateLoop:
 
     def resync(self, view: View) -> None:
         """Reload the nodes; enqueue all services, including deleted services with tasks."""
-        self._queue = DelayQueue()
+        self._reset()
         self._nodes = {node.id: node for node in view.nodes}
-        self._draining_node_ids = {node.id for node in view.nodes if is_moving_tasks(node)}
-        self._dependents = set()
         for service in view.services:
-            self._on_service_event(service)
-        for task in view.tasks:
-            if task.service_id:
-                self._queue.add(task.service_id)
+            self._dependents.track(service)
+            self._queue.add(service.id)
+        for service_id in view.list_keys(TASKS, "service"):
+            self._queue.add(service_id)
 
     def on_event(self, event: StoreEvent) -> None:
         """Enqueue the services that a change may affect."""
         match event.object:
-            case Service() as service:
-                self._on_service_event(service)
             case Task() as task:
-                self._on_task_event(event, task)
+                if task.service_id:
+                    self._on_task_event(event, task)
+            case Service() as service:
+                self._dependents.track(service)
+                self._enqueue((service.id, *self._dependents.find(service.spec.Name)))
             case Node() as node:
                 self._on_node_event(event.action, event.old, node)
             case Claim() as claim:  # moving or releasing it may have emptied its slot
                 for service in self._store.view().services.by(name=claim.service_name):
                     self._queue.add(service.id)
             case AccessSettings():  # a scope may have other nodes now
-                self._have_nodes_changed = True
+                self._enqueue(self._node_dependent_ids)
             case Cluster() as cluster:
                 policy = default_rebalance_policy(cluster)
                 if event.old is None or default_rebalance_policy(event.old) != policy:
@@ -132,27 +146,22 @@ class OrchestrateLoop:
 
     async def reconcile(self) -> float:
         """Reconcile the services that are due."""
-        if self._have_nodes_changed:
-            self._have_nodes_changed = False
-            self._enqueue_node_dependent_services()
-        changes: list[Callable[[Transaction], None]] = []
+        self._enqueue_node_dependent_services()
+        changes: list[_Change] = []
         planned_ids: list[str] = []
-        due = self._queue.pop_due(self._clock.now_s())
-        for position, service_id in enumerate(due):
+        time_slice = TimeSlice(now_s=self._clock.now_s)
+        for service_id in self._queue.iter_due(self._clock.now_s()):
             with isolate("service", service_id, self._retry):
-                changes += self._plan(service_id)
+                changes += self._take_changes(service_id)
                 planned_ids.append(service_id)
-            if len(changes) * _CHUNK_SIZE >= _MAX_ACTIONS:
-                for remaining_id in due[position + 1 :]:
-                    self._queue.add(remaining_id)
+            if time_slice.is_over():
                 break
+        self._triggers = None  # it would keep an old version of the store in memory
         if changes:
             await self._commit(changes, planned_ids)
         return self._queue.delay_s(self._clock.now_s())
 
-    async def _commit(
-        self, changes: list[Callable[[Transaction], None]], service_ids: list[str]
-    ) -> None:
+    async def _commit(self, changes: list[_Change], service_ids: list[str]) -> None:
         """Commit the changes. If that fails, plan and commit each service separately."""
         try:
             await self._store.batch(changes)
@@ -160,24 +169,71 @@ class OrchestrateLoop:
             raise
         except Exception:  # the faulty service fails again, and is logged then
             for service_id in service_ids:
+                self._forget(service_id)  # its index has not seen the changes that were committed
                 with isolate("service", service_id, self._retry):
-                    await self._store.batch(self._plan(service_id))
+                    view = build_service_view(self._store.view(), service_id, self._nodes)
+                    await self._store.batch(self._plan(view, self._clock.now_s()))
 
     def _retry(self, service_id: str) -> None:
+        self._forget(service_id)
         self._queue.add(service_id, self._clock.now_s() + RETRY_S)
 
-    def _plan(self, service_id: str) -> Iterable[Callable[[Transaction], None]]:
-        """Return the changes that are due for a service."""
-        started_s = self._clock.now_s()
+    def _forget(self, service_id: str) -> None:
+        self._indexes.pop(service_id, None)
+        self._backlogs.pop(service_id, None)
+
+    def _take_changes(self, service_id: str) -> list[_Change]:
+        """Return a service's next changes. A large plan takes turns with other services."""
+        if (changes := self._backlogs.pop(service_id, None)) is not None:
+            self._queue.add(service_id)  # it may have changed since it was planned
+        else:
+            started_s = self._clock.now_s()
+            view = self._build_view(service_id)
+            changes = [] if view is None else self._plan(view, started_s)
+        if len(changes) > _CHANGES_PER_COMMIT:
+            self._backlogs[service_id] = changes[_CHANGES_PER_COMMIT:]
+            self._queue.add(service_id)
+        return changes[:_CHANGES_PER_COMMIT]
+
+    def _build_view(self, service_id: str) -> ServiceView | None:
+        """Return the input of a service's plan; None if its index needs another turn."""
         view = self._store.view()
-        stored, service_view = (
-            view.services.get(service_id),
-            build_service_view(view, service_id, self._nodes),
-        )
-        if stored is None and not service_view.tasks:
+        service = get_service(view, service_id)
+        if not self._is_large(view, service) or not may_omit_slots(view, service):
+            self._indexes.pop(service_id, None)
+            return build_service_view(view, service_id, self._nodes)
+        index = self._indexes.get(service_id)
+        if index is None or not index.is_valid_for(service):
+            keys = map(get_slot_key, view.tasks.by(service=service_id))
+            index = self._indexes[service_id] = SlotIndex(service, keys)
+            if is_global(service):
+                index.changed.update(self._nodes)
+                self._node_dependent_ids.add(service_id)
+        load = partial(self._load_slot, service_id)
+        omitted = index.refresh(service, self._nodes, load, self._now_ns())
+        if omitted is None:
+            self._queue.add(service_id)
+            return None
+        return build_service_view(view, service_id, self._nodes, omitted)
+
+    def _load_slot(self, service_id: str, key: SlotKey) -> list[Task]:
+        return list_slot_tasks(self._store.view().tasks, service_id, key)
+
+    def _is_large(self, view: View, service: Service) -> bool:
+        size = view.tasks.count(service=service.id)
+        if not service.is_removed:
+            size = max(size, len(self._nodes) if is_global(service) else get_replicas(service.spec))
+        return size > _SMALL_SERVICE_SIZE
+
+    def _plan(self, view: ServiceView, started_s: float) -> list[_Change]:
+        """Return the changes that are due for a service, whose turn began at `started_s`."""
+        service_id = view.service.id
+        self._track_nodes(view)
+        stored = self._store.view().services.get(service_id)
+        if stored is None and not view.tasks and view.omitted is None:
             return []
         now_ns = self._now_ns()
-        plan = reconcile(service_view, now_ns, self._new_id)
+        plan = reconcile(view, now_ns, self._new_id)
         now_s = self._clock.now_s()
         self._queue.cool_down(service_id, started_s, now_s)
         if plan.wake_ns:
@@ -186,161 +242,80 @@ class OrchestrateLoop:
             log.debug("service.reconciled", service_id=service_id, actions=len(plan.actions))
         return [_build_actions_change(service_id, stored, chunk) for chunk in _chunks(plan.actions)]
 
-    def _is_relevant(self, action: StoreAction, old: Task | None, task: Task) -> bool:
-        """Return whether a task's change may require work on its service.
+    def _track_nodes(self, view: ServiceView) -> None:
+        """Record how a service depends on nodes.
 
-        Most do not: they are intermediate states of a starting task, or this loop's own writes.
+        A task stays assigned to a down node for as long as no other node can take it.
         """
-        if action is StoreAction.REMOVE:
-            return self._is_service_removed(task)
-        if task.reload is not None and old is not None and _has_reload_result(old, task):
-            return True
-        state = task.status.State
-        has_new_state = state is not (TaskState.NEW if old is None else old.status.State)
-        has_new_error = old is not None and task.status.Err != old.status.Err
-        if (has_new_error or has_new_state) and self._is_being_drained(task.service_id):
-            return True
-        if task.status.Message == LEASE_ENDING or task.ending_task_id:
-            return True
-        if has_new_error and state <= TaskState.ASSIGNED and self._is_updating(task.service_id):
-            return True  # the update may have become blocked, or unblocked
-        return has_new_state and self._is_new_state_relevant(task)
-
-    def _is_new_state_relevant(self, task: Task) -> bool:
-        state = task.status.State
-        if state > TaskState.RUNNING:
-            return task.desired_state <= TaskState.COMPLETE or self._has_waiting_successor(task)
-        if state is TaskState.ASSIGNED and task.desired_state is TaskState.READY:
-            return self._must_wait_for_predecessor(task)
-        if state is not TaskState.RUNNING:
-            return False
-        if task.job_iteration is not None and is_reloadable(task.service_labels):
-            return True  # a secret may have been rotated while the task was starting
-        return self._is_updating(task.service_id) or self._has_running_predecessor(task)
-
-    def _is_being_drained(self, service_id: str) -> bool:
-        """Return whether a service may have tasks that wait for their turn to leave a node."""
-        return any(
-            self._store.view().tasks.count(service=service_id, node=node_id)
-            for node_id in self._draining_node_ids
+        service = view.service
+        nodes = [(task, self._nodes.get(task.node_id)) for task in view.tasks]
+        is_stranded = any(
+            is_temporarily_down(node) and task.desired_state <= TaskState.COMPLETE
+            for task, node in nodes
         )
+        self._node_dependent_ids.discard(service.id)
+        self._drained_ids.discard(service.id)
+        if is_stranded or view.should_rebalance or is_global(service):
+            self._node_dependent_ids.add(service.id)
+        if any(is_moving_tasks(node) for _, node in nodes):
+            self._drained_ids.add(service.id)
 
-    def _has_running_predecessor(self, task: Task) -> bool:
-        """Return whether an older task in the slot is kept running until this task is up.
-
-        This is the case with `--update-order start-first`. The update that created this task may
-        already have finished.
-        """
-        return any(
-            other.id != task.id and other.desired_state is TaskState.RUNNING
-            for other in self._tasks_in_slot(task)
-        )
-
-    def _is_service_removed(self, task: Task) -> bool:
-        """Return whether this may have been the last task of a service that is being removed."""
-        service = self._store.view().services.get(task.service_id)
-        return service is not None and service.is_removed
-
-    def _has_waiting_successor(self, task: Task) -> bool:
-        """Return whether a READY task in the same slot is waiting for this task to stop."""
-        return any(other.desired_state is TaskState.READY for other in self._tasks_in_slot(task))
-
-    def _must_wait_for_predecessor(self, task: Task) -> bool:
-        """Return whether an older task in the slot has yet to stop before this task may start.
-
-        The service is then reconciled, since there is no need to wait for a task on a down node.
-        """
-        return any(
-            other.desired_state > TaskState.COMPLETE and other.status.State <= TaskState.RUNNING
-            for other in self._tasks_in_slot(task)
-        )
-
-    def _tasks_in_slot(self, task: Task) -> list[Task]:
-        tasks = self._store.view().tasks
-        if task.slot:
-            return tasks.by(slot=slot_key(task.service_id, task.slot))
-        return tasks.by(service=task.service_id, node=task.node_id)
-
-    def _is_updating(self, service_id: str) -> bool:
-        """Return whether a service is being updated or rebalanced; cached per store version."""
-        view = self._store.view()
-        if view.version != self._updating_cache_version:
-            self._updating_cache_version, self._updating_cache = view.version, {}
-        is_updating = self._updating_cache.get(service_id)
-        if is_updating is None:
-            is_updating = self._updating_cache[service_id] = _is_updating(
-                view, view.services.get(service_id)
-            )
-        return is_updating
-
-    def _on_service_event(self, service: Service) -> None:
-        """Enqueue a service, and every service that depends on another service."""
-        if DEPENDS_ON_LABEL in service.spec.Labels:
-            self._dependents.add(service.id)
-        else:
-            self._dependents.discard(service.id)
-        for service_id in (service.id, *self._dependents):
+    def _enqueue(self, service_ids: Iterable[str]) -> None:
+        for service_id in service_ids:
             self._queue.add(service_id)
 
     def _on_task_event(self, event: StoreEvent, task: Task) -> None:
-        if self._dependents and _may_unblock_dependents(event.old, task):
-            for service_id in self._dependents:
+        service_id = task.service_id
+        index = self._indexes.get(service_id)
+        if index is not None and may_change_class(event.old, task):
+            index.changed.add(get_slot_key(task))
+            if len(index.changed) == MAX_SLOTS_PER_PASS:  # else the next change would wait for them
                 self._queue.add(service_id)
-        if task.service_id in self._dependents or (
-            task.service_id and self._is_relevant(event.action, event.old, task)
-        ):
-            self._queue.add(task.service_id)
+        if self._dependents:
+            if _may_unblock_dependents(event.old, task):
+                self._enqueue(self._dependents.find(task.service_name))
+            if service_id in self._dependents:
+                self._queue.add(service_id)
+        if self._triggers is None or self._triggers.version != self._store.version:
+            self._triggers = TaskTriggers(self._store.view())
+        if self._triggers.is_relevant(event, is_being_drained=service_id in self._drained_ids):
+            self._queue.add(service_id)
 
     def _on_node_event(self, action: StoreAction, old: Node | None, node: Node) -> None:
         if action is StoreAction.REMOVE:
             self._nodes.pop(node.id, None)
         else:
             self._nodes[node.id] = node
-        self._draining_node_ids.discard(node.id)
-        if is_moving_tasks(self._nodes.get(node.id)):
-            self._draining_node_ids.add(node.id)
-        if (
-            action is StoreAction.UPDATE
-            and old is not None
-            and is_equivalent_for_placement(old, node)
-        ):
+        if action is StoreAction.UPDATE and old is not None and is_equivalent_for_tasks(old, node):
+            if old.status.State != node.status.State:
+                self._changed_node_ids.add(node.id)
             return
-        self._have_nodes_changed = True
+        self._changed_node_ids.add(node.id)
         for task in self._store.view().tasks.by(node=node.id):
             if task.service_id:
                 self._queue.add(task.service_id)
+            if (index := self._indexes.get(task.service_id)) is not None:
+                index.changed.add(get_slot_key(task))
 
     def _enqueue_node_dependent_services(self) -> None:
-        """Enqueue global and rebalanced services, and services with tasks on a down node.
-
-        A task stays assigned to a down node for as long as no other node can take it.
-        """
-        view = self._store.view()
-        for node in filter(is_temporarily_down, self._nodes.values()):
-            for task in view.tasks.by(node=node.id):
-                if task.service_id and task.desired_state <= TaskState.COMPLETE:
-                    self._queue.add(task.service_id)
-        for service in view.services:
-            mode = service.spec.Mode
-            is_global = mode.Global is not None or mode.GlobalJob is not None
-            if is_global or should_rebalance(view, service):
-                self._queue.add(service.id)
+        """After changes of nodes, enqueue the services that choose nodes or wait for one."""
+        node_ids, self._changed_node_ids = self._changed_node_ids, set()
+        for service_id in sorted(self._node_dependent_ids) if node_ids else ():
+            self._queue.add(service_id)
+            index = self._indexes.get(service_id)
+            if index is not None and is_global(get_service(self._store.view(), service_id)):
+                index.changed |= node_ids
 
 
-def is_equivalent_for_placement(old: Node, new: Node) -> bool:
-    """Return whether two versions of a node are equivalent for task placement."""
+def is_equivalent_for_tasks(old: Node, new: Node) -> bool:
+    """Return whether a node's change leaves its tasks alone, as its return to a new leader does."""
     return (
-        old.status.State == new.status.State
+        is_up(old) is is_up(new)
         and old.spec == new.spec
         and is_moving_tasks(old) is is_moving_tasks(new)
         and old.role is new.role
         and old.description == new.description
     )
-
-
-def _has_reload_result(old: Task, task: Task) -> bool:
-    """Return whether a task's reload has just succeeded or failed."""
-    return old.reload != task.reload and bool(get_ready_ns(task))
 
 
 def _may_unblock_dependents(old: Task | None, task: Task) -> bool:
@@ -350,23 +325,14 @@ def _may_unblock_dependents(old: Task | None, task: Task) -> bool:
     return (is_target(task), is_complete) != (old is not None and is_target(old), was_complete)
 
 
-def _is_updating(view: View, service: Service | None) -> bool:
-    if service is None:
-        return False
-    status = service.update_status
-    if status is not None and status.State not in _FINISHED_STATES and not status.CompletedAt:
-        return True
-    return bool(get_abort_time_ns(view, service)) or should_rebalance(view, service)
-
-
 def _chunks(actions: list[Action]) -> Iterator[list[Action]]:
-    for start in range(0, len(actions), _CHUNK_SIZE):
-        yield actions[start : start + _CHUNK_SIZE]
+    for start in range(0, len(actions), _ACTIONS_PER_CHANGE):
+        yield actions[start : start + _ACTIONS_PER_CHANGE]
 
 
 def _build_actions_change(
     service_id: str, planned_service: Service | None, actions: list[Action]
-) -> Callable[[Transaction], None]:
+) -> _Change:
     """Return a change that carries out these actions if the service is unchanged."""
 
     def change(tx: Transaction) -> None:

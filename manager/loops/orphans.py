@@ -14,7 +14,7 @@ from manager.core.objects.task import Task
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
-from manager.core.store.tables import NODES
+from manager.core.store.tables import NODES, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.core.task_state import apply_status
@@ -57,9 +57,11 @@ class OrphanLoop:
             if node.status.State == NodeState.DOWN:
                 down_s = max(self._now_ns() - node.meta.updated_ns, 0) / _NS_PER_S
                 self._set_deadline(node.id, max(_DOWN_TIMEOUT_S - down_s, _MIN_DOWN_TIMEOUT_S))
-        for task in view.tasks:
-            if task.node_id and task.node_id not in view.nodes and _may_still_be_running(task):
-                self._set_deadline(task.node_id, 0)
+        for node_id in view.list_keys(TASKS, "node"):
+            if node_id not in view.nodes and any(
+                map(_may_still_be_running, view.tasks.by(node=node_id))
+            ):
+                self._set_deadline(node_id, 0)
 
     def on_event(self, event: StoreEvent) -> None:
         """Set or clear a node's deadline."""

@@ -13,9 +13,11 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import DeleteTask
 from manager.core.orchestrator.apply_actions import apply_action
+from manager.core.orchestrator.draft import get_slot_key
+from manager.core.orchestrator.omitted_slots import MAX_SLOTS_PER_PASS, SlotKey
 from manager.core.orchestrator.reaper import reap
+from manager.core.orchestrator.view import ServiceView
 from manager.core.store.apply import StoreEvent
-from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, SERVICES, TASKS
 from manager.core.store.transaction import Transaction
@@ -23,9 +25,10 @@ from manager.core.store.watch import WatchFilter
 from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
-from manager.loops.service_views import build_service_view
+from manager.loops.service_views import get_history_limit, get_service, list_slot_tasks
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
+from process.time_slice import TimeSlice
 
 # Deletion is not urgent, so terminated tasks are batched for this long.
 _DELAY_S = 0.1
@@ -39,6 +42,10 @@ class ReapLoop:
         self._store = store
         self._clock = clock
         self._queue = DelayQueue()
+        # The slots to check in each enqueued service, and the services to search for such slots.
+        self._slots: dict[str, set[SlotKey]] = {}
+        self._unsearched_ids: set[str] = set()
+        self._history_limit = 0
 
     async def run(self) -> None:
         """Delete tasks until cancelled."""
@@ -47,48 +54,80 @@ class ReapLoop:
 
     def resync(self, view: View) -> None:
         """Enqueue all services that have tasks."""
-        self._queue = DelayQueue()
-        for task in view.tasks:
-            self._queue.add(task.service_id)
+        self._history_limit = get_history_limit(view)
+        for service_id in view.list_keys(TASKS, "service"):
+            self._unsearched_ids.add(service_id)
+            self._queue.add(service_id)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Enqueue the services that may have tasks to delete."""
+        """Enqueue the slots that may have tasks to delete."""
         match event.object:
             case Task() as task:
-                if event.action is not Action.REMOVE and _may_be_deletable(event.old, task):
+                # Without a history, a slot's last task is kept only until it has a successor.
+                is_due = (
+                    _may_be_deletable(event.old, task) if event.old else not self._history_limit
+                )
+                if is_due and task.service_id:
+                    self._slots.setdefault(task.service_id, set()).add(get_slot_key(task))
                     self._enqueue(task.service_id)
-            case Service(id=service_id) if event.action is not Action.CREATE:
-                self._enqueue(service_id)
+            case Service() as service if event.old and _may_retain_fewer(event.old, service):
+                self._unsearched_ids.add(service.id)
+                self._enqueue(service.id)
             case Cluster() as cluster:
                 if event.old is None or event.old.spec.Orchestration != cluster.spec.Orchestration:
                     self.resync(self._store.view())
 
     async def reconcile(self) -> float:
         """Delete the tasks that are due."""
-        for service_id in self._queue.pop_due(self._clock.now_s()):
+        actions: list[DeleteTask] = []
+        time_slice = TimeSlice(now_s=self._clock.now_s)
+        for service_id in self._queue.iter_due(self._clock.now_s()):
             with isolate("service", service_id, self._retry):
-                await self._reap(service_id)
-        return self._queue.delay_s(self._clock.now_s())
-
-    async def _reap(self, service_id: str) -> None:
-        started_s = self._clock.now_s()
-        actions = reap(build_service_view(self._store.view(), service_id, {}))
-        self._queue.cool_down(service_id, started_s, self._clock.now_s())
+                actions += self._plan(service_id)
+            if time_slice.is_over():
+                break
         if actions:
             await self._store.batch(map(_build_delete_change, _chunks(actions)))
+        return self._queue.delay_s(self._clock.now_s())
+
+    def _plan(self, service_id: str) -> list[DeleteTask]:
+        """Return the tasks to delete from a batch of a service's enqueued slots."""
+        view, keys = self._store.view(), self._slots.pop(service_id, set())
+        rows = view.tasks
+        if service_id in self._unsearched_ids:
+            self._unsearched_ids.remove(service_id)
+            keys.update(
+                get_slot_key(task)
+                for task in rows.by(service=service_id)
+                if task.desired_state > TaskState.COMPLETE
+            )
+        batch = [keys.pop() for _ in range(min(len(keys), MAX_SLOTS_PER_PASS))]
+        if keys:
+            self._slots[service_id] = keys
+            self._queue.add(service_id)
+        tasks = [task for key in batch for task in list_slot_tasks(rows, service_id, key)]
+        service = get_service(view, service_id)
+        return reap(ServiceView(service=service, tasks=tasks, history_limit=self._history_limit))
 
     def _retry(self, service_id: str) -> None:
+        self._unsearched_ids.add(service_id)
         self._queue.add(service_id, self._clock.now_s() + RETRY_S)
 
     def _enqueue(self, service_id: str) -> None:
         self._queue.add(service_id, self._clock.now_s() + _DELAY_S)
 
 
-def _may_be_deletable(old: Task | None, task: Task) -> bool:
+def _may_retain_fewer(old: Service, service: Service) -> bool:
+    """Return whether a change may release tasks that an update or a restart policy has kept."""
+    return (
+        old.update_status != service.update_status
+        or old.spec.TaskTemplate.RestartPolicy != service.spec.TaskTemplate.RestartPolicy
+    )
+
+
+def _may_be_deletable(old: Task, task: Task) -> bool:
     """Return whether a change may allow a task to be deleted."""
-    if old is None:
-        return False
-    has_ended = task.status.State > TaskState.RUNNING >= old.status.State
+    has_ended = task.status.State.rank > TaskState.RUNNING.rank >= old.status.State.rank
     return has_ended or task.desired_state is not old.desired_state
 
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from itertools import islice
 
 import structlog
 from msgspec.structs import replace
 
 from api.types.tasks import TaskState, TaskStatus
 from manager.access.core.placement import get_task_constraints
+from manager.access.core.state import get_access_policy
 from manager.claims.core.binding import reserve_node
 from manager.claims.core.placement import explain_pending, pin_to_claim
 from manager.core.objects.access import AccessSettings
@@ -28,11 +30,19 @@ from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
+from process.time_slice import TimeSlice
 from process.times import to_api_time
 
 log = structlog.get_logger(__name__)
 
 _CHUNK_SIZE = 100
+# The decisions for small services are committed together, up to about this number.
+_DECISIONS_PER_COMMIT = 400
+# Unschedulable tasks are retried after each change of any node, which a large cluster cannot
+# afford. The next retry waits this long for each step of the last one, unless that is very short.
+_RETRY_PAUSE_PER_STEP_S = 20e-6
+_MIN_RETRY_PAUSE_S = 0.01
+_MAX_RETRY_PAUSE_S = 10.0
 
 
 class ScheduleLoop:
@@ -44,6 +54,8 @@ class ScheduleLoop:
         self._now_ns = now_ns
         self._scheduler = Scheduler()
         self._decision_batches: Iterator[list[Decision]] = iter(())
+        self._unread_tasks: Iterator[Task] | None = None
+        self._next_retry_s = 0.0
 
     async def run(self) -> None:
         """Schedule until cancelled."""
@@ -56,44 +68,83 @@ class ScheduleLoop:
         await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
-        """Read all nodes and tasks."""
+        """Read all nodes. `reconcile` reads all tasks before it schedules."""
         self._scheduler = Scheduler(
             self._tasks_in_slot, lambda task: get_task_constraints(self._store.view(), task)
         )
         self._decision_batches = iter(())
-        now_ns = self._now_ns()
         for node in view.nodes:
             self._scheduler.set_node(node)
-        for task in view.tasks:
-            self._scheduler.set_task(pin_to_claim(view, task), now_ns)
+        self._unread_tasks = iter(view.tasks.scan())
 
     def on_event(self, event: StoreEvent) -> None:
         """Update the scheduler's cache of nodes and tasks."""
         is_deleted = event.action is Action.REMOVE
         match event.object:
+            case Task() as task:
+                if is_deleted:
+                    self._scheduler.remove_task(task.id)
+                elif not holds_same_resources(event.old, task):
+                    self._set_task(task, event.time_ns)
             case Node() as node if is_deleted:
                 self._scheduler.remove_node(node.id)
             case Node() as node:
                 self._scheduler.set_node(node)
-            case Task() as task if is_deleted:
-                self._scheduler.remove_task(task.id)
-            case Task() as task if not holds_same_resources(event.old, task):
-                self._scheduler.set_task(pin_to_claim(self._store.view(), task), self._now_ns())
             case Claim() as claim:
                 self._requeue_slot(claim)
             case AccessSettings():
-                self.resync(self._store.view())
+                self._scheduler.forget_requirements()
 
     async def reconcile(self) -> float:
         """Commit the next batch of decisions. Store events are processed between batches."""
-        decisions = next(self._decision_batches, None)
-        if decisions is None:
-            if not self._scheduler.has_work:
-                return NEVER
-            self._decision_batches = self._scheduler.schedule(self._now_ns())
+        if self._unread_tasks is not None:
+            self._read_tasks(self._unread_tasks)
             return 0.0
-        await self._commit(decisions)
-        return 0.0
+        if decisions := self._take_decisions() or self._start_round():
+            await self._commit(decisions)
+            return 0.0
+        if self._scheduler.has_new_work:
+            return 0.0
+        return self._next_retry_s - self._clock.now_s() if self._scheduler.has_work else NEVER
+
+    def _read_tasks(self, unread_tasks: Iterator[Task]) -> None:
+        """Read tasks for one time slice. Each is looked up again, since it may have changed."""
+        tasks, now_ns = self._store.view().tasks, self._now_ns()
+        time_slice = TimeSlice(now_s=self._clock.now_s)
+        while batch := list(islice(unread_tasks, _CHUNK_SIZE)):
+            for task in filter(None, (tasks.get(task.id) for task in batch)):
+                self._set_task(task, now_ns)
+            if time_slice.is_over():
+                return
+        self._unread_tasks = None
+
+    def _set_task(self, task: Task, now_ns: int) -> None:
+        if task.status.State is TaskState.PENDING:
+            task = pin_to_claim(self._store.view(), task)
+        self._scheduler.set_task(task, now_ns)
+
+    def _start_round(self) -> list[Decision]:
+        """Give each service with pending tasks its turns; return the first decisions."""
+        if not self._scheduler.has_work:
+            return []
+        now_s = self._clock.now_s()
+        may_retry = now_s >= self._next_retry_s
+        pause_s = (
+            self._scheduler.estimate_retry_steps() * _RETRY_PAUSE_PER_STEP_S if may_retry else 0
+        )
+        if pause_s >= _MIN_RETRY_PAUSE_S:
+            self._next_retry_s = now_s + min(pause_s, _MAX_RETRY_PAUSE_S)
+        self._decision_batches = self._scheduler.schedule(self._now_ns(), may_retry=may_retry)
+        return self._take_decisions()
+
+    def _take_decisions(self) -> list[Decision]:
+        decisions: list[Decision] = []
+        time_slice = TimeSlice(now_s=self._clock.now_s)
+        for batch in self._decision_batches:
+            decisions += batch
+            if len(decisions) >= _DECISIONS_PER_COMMIT or time_slice.is_over():
+                break
+        return decisions
 
     def _requeue_slot(self, claim: Claim) -> None:
         """Schedule a slot's pending tasks again, since its claim has changed."""
@@ -102,7 +153,7 @@ class ScheduleLoop:
         for task in view.tasks.by(slot=slot_key(service.id, claim.slot)) if service else ():
             if task.status.State is TaskState.PENDING:
                 self._scheduler.remove_task(task.id)
-                self._scheduler.set_task(pin_to_claim(view, task), self._now_ns())
+                self._set_task(task, self._now_ns())
 
     def _tasks_in_slot(self, task: Task) -> list[Task]:
         if not task.service_id or not task.slot:
@@ -137,18 +188,20 @@ def _build_decisions_change(
     def change(tx: Transaction) -> list[str]:
         stale_ids = []
         validator = DecisionValidator(cached_node)
+        tasks, nodes, timestamp = tx.tasks, tx.nodes, to_api_time(tx.now_ns)
+        has_policy = get_access_policy(tx) is not None
         for decision in decisions:
-            task = tx.tasks.get(decision.task_id)
+            task = tasks.get(decision.task_id)
             if isinstance(decision, Unschedulable):
                 if task is not None and task.status.State is TaskState.PENDING:
                     _record_reason(tx, task, explain_pending(tx, task, decision.reason))
             elif (
                 task is not None
-                and validator.is_still_valid(task, tx.nodes.get(decision.node_id))
-                and _is_allowed_by_scope(tx, task, decision.node_id)
-                and (assigned := reserve_node(tx, _assign(task, decision, tx.now_ns)))
+                and validator.is_still_valid(task, nodes.get(decision.node_id))
+                and (not has_policy or _is_allowed_by_scope(tx, task, decision.node_id))
+                and (assigned := reserve_node(tx, _assign(task, decision, timestamp)))
             ):
-                tx.tasks.update(assigned)
+                tasks.update(assigned)
             else:
                 stale_ids.append(decision.task_id)
         return stale_ids
@@ -167,12 +220,10 @@ def _record_reason(tx: Transaction, task: Task, reason: str) -> None:
         tx.tasks.update(replace(task, status=replace(task.status, Err=reason)))
 
 
-def _assign(task: Task, decision: Assignment, now_ns: int) -> Task:
+def _assign(task: Task, decision: Assignment, timestamp: str) -> Task:
     return replace(
         task,
         node_id=decision.node_id,
         generic_resources=decision.generic_resources,
-        status=TaskStatus(
-            Timestamp=to_api_time(now_ns), State=TaskState.ASSIGNED, Message=decision.message
-        ),
+        status=TaskStatus(Timestamp=timestamp, State=TaskState.ASSIGNED, Message=decision.message),
     )

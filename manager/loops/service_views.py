@@ -13,27 +13,36 @@ from manager.core.objects.rollout import RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.blocked_update import explain_blocked_update
+from manager.core.orchestrator.draft import slot_order
+from manager.core.orchestrator.omitted_slots import OmittedSlots, SlotKey
 from manager.core.orchestrator.rebalance import AUTO, LABEL
 from manager.core.orchestrator.slots import is_global
 from manager.core.orchestrator.view import ServiceView, is_refused_by_scheduler
 from manager.core.rollout.changes import active_rollout, is_latest_update, stable_service
 from manager.core.store.additions import FIELDS
-from manager.core.store.query import View
+from manager.core.store.query import Rows, View
+from manager.core.store.tables import slot_key
 
 DEFAULT_HISTORY_LIMIT = 5
 """The default of `--task-history-limit`: terminated tasks kept for each replica."""
 
 
-def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -> ServiceView:
+def build_service_view(
+    view: View, service_id: str, nodes: Mapping[str, Node], omitted: OmittedSlots | None = None
+) -> ServiceView:
     """Return a service with its tasks, its rollout and the cluster's defaults.
 
-    A deleted service that still has tasks is returned with `is_removed` set.
+    omitted: the slots whose tasks are left out.
     """
     cluster = next(iter(view.clusters), None)
-    limit = None if cluster is None else cluster.spec.Orchestration.TaskHistoryRetentionLimit
-    service = view.services.get(service_id) or Service(id=service_id, is_removed=True)
+    service = get_service(view, service_id)
     rollout = None if service.is_removed else active_rollout(view, service_id)
-    tasks = view.tasks.by(service=service_id)
+    if omitted is None:
+        tasks = view.tasks.by(service=service_id)
+    else:
+        tasks = [
+            task for key in sorted(omitted.included, key=slot_order) for task in omitted.load(key)
+        ]
     may_be_blocked = service.update_status is not None and any(map(is_refused_by_scheduler, tasks))
     is_rebalanced = rollout is None and should_rebalance(view, service)
     if (is_rebalanced or is_global(service)) and find_scope(view, service) is not None:
@@ -44,7 +53,7 @@ def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -
         tasks=tasks,
         nodes=nodes,
         log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
-        history_limit=DEFAULT_HISTORY_LIMIT if limit is None else limit,
+        history_limit=get_history_limit(view),
         should_rebalance=is_rebalanced,
         unmet_dependencies="" if service.is_removed else describe_unmet_dependencies(view, service),
         rollout=rollout,
@@ -52,7 +61,38 @@ def build_service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -
         aborted_ns=get_abort_time_ns(view, service),
         blocked_update=explain_blocked_update(view, service) if may_be_blocked else "",
         may_store_reloads=view.schema >= FIELDS[Task]["reload"],
+        omitted=omitted,
     )
+
+
+def get_service(view: View, service_id: str) -> Service:
+    """Return a service. A deleted service, which may still have tasks, has `is_removed` set."""
+    return view.services.get(service_id) or Service(id=service_id, is_removed=True)
+
+
+def list_slot_tasks(tasks: Rows[Task], service_id: str, key: SlotKey) -> list[Task]:
+    """Return the tasks of a service's slot."""
+    if isinstance(key, str):
+        return tasks.by(service=service_id, node=key)
+    return tasks.by(slot=slot_key(service_id, key))
+
+
+def may_omit_slots(view: View, service: Service) -> bool:
+    """Return whether a service can have a `SlotIndex`. Other services are read in full."""
+    return not (
+        service.job is not None
+        or active_rollout(view, service.id) is not None
+        or get_abort_time_ns(view, service)
+        or (is_global(service) and find_scope(view, service) is not None)
+        or (should_rebalance(view, service) and not is_global(service))
+    )
+
+
+def get_history_limit(view: View) -> int:
+    """Return the number of terminated tasks that are kept for each slot."""
+    cluster = next(iter(view.clusters), None)
+    limit = None if cluster is None else cluster.spec.Orchestration.TaskHistoryRetentionLimit
+    return DEFAULT_HISTORY_LIMIT if limit is None else limit
 
 
 def get_abort_time_ns(view: View, service: Service) -> int:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from functools import cached_property
+from itertools import islice
 
 from msgspec.structs import replace
 
@@ -26,12 +27,13 @@ from manager.core.orchestrator.actions import (
 )
 from manager.core.orchestrator.dirty import is_canary_task
 from manager.core.orchestrator.new_task import new_task
+from manager.core.orchestrator.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
 from manager.core.orchestrator.view import NewId, ServiceView, is_up
 from manager.core.scheduler.pipeline import fits_any
 from manager.secrets.reload.core.progress import request_reload
 
-SlotKey = int | str
-"""A slot's number, or the node for a global service."""
+_NONE_OMITTED = OmittedSlots()
+"""Shared by all drafts that have all tasks; never change it."""
 
 
 def get_slot_key(task: Task) -> SlotKey:
@@ -48,11 +50,13 @@ class ServiceDraft:
     """A service's planned tasks by slot, and the actions needed to reach that state.
 
     `target_state` is the state that tasks should reach: RUNNING, or COMPLETE for jobs.
+    `omitted` summarizes the slots that the draft leaves out, until a step includes them.
     """
 
     def __init__(self, view: ServiceView, now_ns: int, new_id: NewId) -> None:
         self.view = view
         self.now_ns = now_ns
+        self.omitted = view.omitted or _NONE_OMITTED
         self.target_state = TaskState.RUNNING if view.service.job is None else TaskState.COMPLETE
         self._target_rank = self.target_state.rank
         self._new_id = new_id
@@ -77,6 +81,25 @@ class ServiceDraft:
     def tasks(self) -> list[Task]:
         """Return the planned tasks."""
         return list(self._tasks.values())
+
+    def include(self, keys: Iterable[SlotKey]) -> None:
+        """Add the tasks of these slots to the draft, if they were omitted."""
+        if self.view.omitted is not None:
+            for task in self.omitted.include(keys):
+                self._original_tasks[task.id] = self._tasks[task.id] = task
+                self._slots = None
+
+    def include_batch(self, keys: Iterable[SlotKey]) -> list[SlotKey]:
+        """Include the slots that a step fills or removes, and return them.
+
+        A large service takes only the first of them, and is then reconciled again.
+        """
+        limit = None if self.view.omitted is None else MAX_SLOTS_PER_PASS
+        batch = list(islice(keys, limit))
+        if len(batch) == limit:
+            self.wake_at(self.now_ns)
+        self.include(batch)
+        return batch
 
     def is_runnable(self, task: Task) -> bool:
         """Return whether a task should run, now or later."""

@@ -26,7 +26,7 @@ _BUDGET_POLL_NS: Final = SECOND_NS
 
 def replace_ending_tasks(draft: ServiceDraft) -> None:
     """Replace tasks whose leases end, oldest first. In a rollout, each side has its own batches."""
-    if not any(task.ending_task_id or _has_ending_lease(task) for task in draft.tasks):
+    if not any(task.ending_task_id or has_ending_lease(task) for task in draft.tasks):
         return
     _stop_replaced_tasks(draft)
     policy = update_policy(draft.service.spec, is_rollback=False)
@@ -40,7 +40,8 @@ def replace_ending_tasks(draft: ServiceDraft) -> None:
             _replace(draft, task, policy)
 
 
-def _has_ending_lease(task: Task) -> bool:
+def has_ending_lease(task: Task) -> bool:
+    """Return whether a running task's node has reported that its lease ends."""
     return task.status.State is TaskState.RUNNING and task.status.Message == LEASE_ENDING
 
 
@@ -73,7 +74,7 @@ def _is_busy(draft: ServiceDraft, tasks: list[Task], policy: UpdateSettings) -> 
 def _find_ending_task(draft: ServiceDraft, tasks: list[Task]) -> Task | None:
     """Return a slot's task if its lease ends, and nothing else is replacing it."""
     runnable = [task for task in tasks if draft.is_runnable(task)]
-    if len(runnable) != 1 or not _has_ending_lease(runnable[0]):
+    if len(runnable) != 1 or not has_ending_lease(runnable[0]):
         return None
     return runnable[0] if is_up(draft.nodes.get(runnable[0].node_id)) else None
 

@@ -36,8 +36,12 @@ def stop_ineligible_tasks(draft: ServiceDraft) -> None:
 
 def add_global_tasks(draft: ServiceDraft) -> None:
     """Create a task on each eligible node that has none. Paused nodes get no new tasks."""
+    draft.include_batch(draft.omitted.missing)
     slots = draft.slots()
-    for node in draft.nodes.values():
+    node_ids = (
+        draft.nodes if draft.view.omitted is None else sorted(map(str, draft.omitted.included))
+    )
+    for node in filter(None, map(draft.nodes.get, node_ids)):
         tasks = slots.get(node.id, [])
         if any(map(draft.is_runnable, tasks)) or (tasks and is_finished(tasks[-1], draft.now_ns)):
             continue

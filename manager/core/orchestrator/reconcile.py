@@ -85,7 +85,8 @@ def _create_missing_tasks(draft: ServiceDraft) -> None:
 
 def _remove_service(draft: ServiceDraft) -> None:
     """Stop all tasks, then delete the service."""
-    if not draft.tasks:
+    if not draft.tasks and draft.view.omitted is None:
         draft.add_action(DeleteService(draft.service.id))
+    draft.include_batch(draft.omitted.filled)
     for tasks in draft.slots().values():
         remove_slot(draft, tasks)

@@ -5,13 +5,14 @@ Each replica has a numbered *slot*, which holds its current task and its past ta
 
 from __future__ import annotations
 
-from itertools import count, islice
+from itertools import count, filterfalse, islice
 
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
 from manager.claims.core.labels import is_stateful
 from manager.core.objects.task import Task
-from manager.core.orchestrator.draft import ServiceDraft, SlotKey, slot_order
+from manager.core.orchestrator.draft import ServiceDraft, slot_order
+from manager.core.orchestrator.omitted_slots import SlotKey
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_up
 
@@ -25,11 +26,13 @@ def scale(draft: ServiceDraft) -> None:
     replicas = get_replicas(draft.service.spec)
     slots = draft.slots()
     filled = {key: tasks for key, tasks in slots.items() if is_filled(draft, tasks)}
-    missing_count = replicas - len(filled)
-    new_slots = _fill_slots(draft, slots, filled, missing_count) if missing_count > 0 else set()
+    missing_count = replicas - len(filled) - len(draft.omitted.filled)
+    new_slots = _fill_slots(draft, filled, missing_count) if missing_count > 0 else set()
     surplus = _sort_for_removal(draft, filled)[:-missing_count] if missing_count < 0 else []
     unused = [key for key in slots if key not in filled and key not in new_slots]
-    for key in (*surplus, *unused):
+    removed = [*draft.include_batch(surplus), *unused]
+    slots = draft.slots() if surplus else slots
+    for key in removed:
         remove_slot(draft, slots[key])
 
 
@@ -54,15 +57,16 @@ def remove_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
 
 
 def _fill_slots(
-    draft: ServiceDraft,
-    slots: dict[SlotKey, list[Task]],
-    filled: dict[SlotKey, list[Task]],
-    missing_count: int,
+    draft: ServiceDraft, filled: dict[SlotKey, list[Task]], missing_count: int
 ) -> set[SlotKey]:
     """Create tasks in `missing_count` free slots; return these slots."""
-    free_slots = [*islice((number for number in count(1) if number not in filled), missing_count)]
+    numbers = filterfalse(draft.omitted.filled.__contains__, count(1))
+    free_slots = draft.include_batch(
+        islice(filterfalse(filled.__contains__, numbers), missing_count)
+    )
+    slots = draft.slots()
     for number in free_slots:
-        draft.create(draft.initial_state(slots.get(number, ())), slot=number)
+        draft.create(draft.initial_state(slots.get(number, ())), slot=int(number))
     return {*free_slots}
 
 
@@ -73,23 +77,22 @@ def _sort_for_removal(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) ->
     most tasks, highest slot number first. In a rollout, slots with a canary task come last.
     A stateful service loses its highest slots, so that its names and volumes have no gaps.
     """
+    node_ids = draft.omitted.filled | {
+        key: _find_running_node_id(draft, tasks) for key, tasks in filled.items()
+    }
+    keys = sorted(node_ids, key=slot_order)
     if is_stateful(draft.service.spec):
-        return sorted(filled, key=slot_order, reverse=True)
-    running: dict[str, list[SlotKey]] = {}
-    idle: list[SlotKey] = []
-    for key in sorted(filled, key=slot_order):
-        node_id = _find_running_node_id(draft, filled[key])
-        if node_id:
-            running.setdefault(node_id, []).append(key)
+        return keys[::-1]
+    canary_keys = {key for key, tasks in filled.items() if draft.has_canary(tasks)}
+    ranks: dict[str, int] = {}
+    idle, ranked = [], []
+    for key in keys:
+        if node_id := node_ids[key]:
+            ranks[node_id] = rank = ranks.get(node_id, 0) + 1
+            ranked.append((key in canary_keys, -rank, node_id, key))
         else:
             idle.append(key)
-    ranked = [
-        (draft.has_canary(filled[key]), -rank, node_id, key)
-        for node_id, keys in running.items()
-        for rank, key in enumerate(keys, start=1)
-    ]
-    ranked.sort(key=lambda item: item[:3])
-    return [*reversed(idle), *(key for _, _, _, key in ranked)]
+    return [*reversed(idle), *(key for _, _, _, key in sorted(ranked))]
 
 
 def _find_running_node_id(draft: ServiceDraft, tasks: list[Task]) -> str:

@@ -9,8 +9,9 @@ from api.types.tasks import TaskState
 from manager.access.core.placement import restrict_nodes
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.draft import SlotKey, get_slot_key
+from manager.core.orchestrator.draft import get_slot_key
 from manager.core.orchestrator.global_ import meets_constraints
+from manager.core.orchestrator.omitted_slots import SlotKey
 from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction

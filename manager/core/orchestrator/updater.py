@@ -13,6 +13,8 @@ uses the rollback config.
 
 from __future__ import annotations
 
+from heapq import nsmallest
+
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -24,7 +26,8 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import RollBack, SetUpdateStatus
 from manager.core.orchestrator.defaults import UpdateSettings, update_policy
 from manager.core.orchestrator.dirty import needs_update
-from manager.core.orchestrator.draft import ServiceDraft, SlotKey, slot_order
+from manager.core.orchestrator.draft import ServiceDraft, slot_order
+from manager.core.orchestrator.omitted_slots import SlotKey
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
 from manager.drain.core import budget
@@ -45,11 +48,39 @@ _BLOCKED_SEPARATOR = "; blocked: "
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
+class RunningUpdate(Struct, frozen=True):
+    """An update or rollback that is neither paused nor complete."""
+
+    spec_version: int
+    started_ns: int
+    policy: UpdateSettings
+
+    def find_task(self, draft: ServiceDraft, tasks: list[Task]) -> Task | None:
+        """Return the task that the update has created or reloaded in a slot."""
+        return _find_task_created_by_update(draft, tasks, self.started_ns)
+
+    def has_passed(self, draft: ServiceDraft, task: Task) -> bool:
+        """Return whether a task of the update runs, and has outlasted the delay and the monitor."""
+        until_ns = get_ready_ns(task) + max(self.policy.delay_ns, self.policy.monitor_ns)
+        is_running = task.status.State is TaskState.RUNNING and not is_reloading(task)
+        return is_running and until_ns <= draft.now_ns and not _failed_early(task, self.policy)
+
+
+def get_running_update(service: Service) -> RunningUpdate | None:
+    """Return a service's update or rollback, if one is running."""
+    status = service.update_status
+    if status is None or status.CompletedAt or status.State not in _UPDATING_STATES:
+        return None
+    policy = update_policy(service.spec, is_rollback=status.State == UpdateState.ROLLBACK_STARTED)
+    return RunningUpdate(service.spec_version, from_api_time(status.StartedAt or ""), policy)
+
+
 def update(draft: ServiceDraft) -> None:
     """Start, advance or end a service's update."""
     status = draft.service.update_status
     if status is None and any(map(is_refused_by_scheduler, draft.tasks)):
         _cancel_refused_replacements(draft)
+    _include_next_slots(draft)
     slots = _classify_slots(draft)
     _stop_replaced_tasks(draft, slots)
     dirty_keys = [key for key, slot in slots.items() if slot.needs_replacement]
@@ -67,7 +98,9 @@ def update(draft: ServiceDraft) -> None:
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
     policy = update_policy(draft.service.spec, is_rollback=is_rollback)
     progress = _measure_progress(draft, slots, policy, from_api_time(status.StartedAt or ""))
-    if _handle_failures(draft, progress, len(dirty_keys), policy, status):
+    if _handle_failures(
+        draft, progress, len(dirty_keys) + len(draft.omitted.outdated), policy, status
+    ):
         return
     reason = draft.view.blocked_update
     if dirty_keys and not _replace_batch(draft, slots, dirty_keys, progress, policy):
@@ -98,6 +131,15 @@ def has_unfinished_update(service: Service) -> bool:
     """Return whether an update, other than a rollback, is in progress or paused."""
     status = service.update_status
     return status is not None and status.State in (UpdateState.UPDATING, UpdateState.PAUSED)
+
+
+def _include_next_slots(draft: ServiceDraft) -> None:
+    """Include as many of the omitted, outdated slots as the next batch can take."""
+    outdated = draft.omitted.outdated
+    if outdated and not is_update_paused(draft.service):
+        running = get_running_update(draft.service)
+        policy = running.policy if running else update_policy(draft.service.spec, is_rollback=False)
+        draft.include(nsmallest(policy.parallelism, outdated) if policy.parallelism else outdated)
 
 
 def _report_blocked(draft: ServiceDraft, status: UpdateStatus, reason: str) -> UpdateStatus:
@@ -200,7 +242,8 @@ def _start_update(draft: ServiceDraft) -> UpdateStatus:
 def _measure_progress(
     draft: ServiceDraft, slots: dict[SlotKey, _Slot], policy: UpdateSettings, started_ns: int
 ) -> _Progress:
-    busy = delayed = updated = 0
+    busy = delayed = 0
+    updated = len(draft.omitted.updated)
     monitor_until_ns = 0
     failed = []
     for key, tasks in draft.slots().items():

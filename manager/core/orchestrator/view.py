@@ -13,6 +13,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
+from manager.core.orchestrator.omitted_slots import OmittedSlots
 
 NewId = Callable[[], str]
 """Returns a new, unused id. The caller provides the randomness."""
@@ -29,6 +30,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     aborted_ns:          when a global service's rollout was aborted, if that was its last update.
     blocked_update:      why a start-first update cannot proceed; "" if it can.
     may_store_reloads:   all managers can read a task's `reload`.
+    omitted:             the slots whose tasks are not in `tasks`; None if the view has all tasks.
     """
 
     service: Service
@@ -43,6 +45,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     aborted_ns: int = 0
     blocked_update: str = ""
     may_store_reloads: bool = True
+    omitted: OmittedSlots | None = None
 
 
 def is_up(node: Node | None) -> bool:

@@ -6,7 +6,8 @@ from collections.abc import Collection
 
 from api.types.tasks import NODE_RESTARTED, TaskState
 from manager.core.objects.task import Task
-from manager.core.orchestrator.draft import SlotKey, get_slot_key
+from manager.core.orchestrator.draft import get_slot_key
+from manager.core.orchestrator.omitted_slots import SlotKey
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 

@@ -7,6 +7,7 @@ a task, or the reason why none fits. It applies each decision optimistically;
 Invariants:
 - Placing a task takes O(log nodes), regardless of the number of services: only the nodes that have
   tasks or failures of the task's service are visited.
+- A change of a node costs O(log nodes) in each cached node tree, when that tree is next used.
 - Keys in the heaps only grow while tasks are placed; an outdated key is corrected when it reaches
   the top.
 - The heaps choose the same node as a scan of all nodes (test_scheduler_properties.py).

@@ -7,51 +7,57 @@ values for all preference labels, ordered by load.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from heapq import heapify, heappush
+from collections.abc import Iterable, Mapping
+from heapq import heapify, heappop, heappush
 
+from manager.core.objects.node import Node
 from manager.core.scheduler.constraint import get_node_label
 from manager.core.scheduler.node_info import NodeInfo
-
-_HEAPIFY_RATIO = 8
+from manager.core.scheduler.pipeline import FilterPipeline
+from manager.core.scheduler.requirements import Requirements
 
 LabelPath = tuple[str, ...]
 """A node's values for the spread labels, which form its path through the tree."""
 
 
 class NodePool:
-    """A min-heap of nodes, ordered by load.
+    """Nodes ordered by load, which is their number of active tasks; ties go to the older node."""
 
-    Each entry is (number of active tasks, `NodeInfo.order`, node). The number may be stale.
-    """
+    __slots__ = ("_heap", "active", "loads")
 
-    __slots__ = ("_infos", "active", "heap")
-
-    def __init__(self, infos: list[NodeInfo]) -> None:
-        self._infos = infos
-        self.refresh()
-
-    def refresh(self) -> None:
-        """Update all entries after tasks have ended."""
-        self.heap = [(info.active, info.order, info) for info in self._infos]
-        heapify(self.heap)
-        self.active = sum(info.active for info in self._infos)
-
-    def push_all(self, infos: Sequence[NodeInfo]) -> None:
-        """Return popped nodes to the heap."""
-        entries = [(info.active, info.order, info) for info in infos]
-        # For many entries, rebuilding the heap is faster than pushing each entry.
-        if len(entries) * _HEAPIFY_RATIO > len(self.heap):
-            self.heap += entries
-            heapify(self.heap)
-        else:
-            for entry in entries:
-                heappush(self.heap, entry)
+    def __init__(self, infos: Iterable[NodeInfo] = ()) -> None:
+        self.loads = {info: info.active for info in infos}
+        self.active = sum(self.loads.values())
+        self._rebuild_heap()
 
     @property
     def load(self) -> float:
         """The average number of active tasks per node."""
-        return self.active / len(self._infos)
+        return self.active / len(self.loads)
+
+    def push(self, info: NodeInfo) -> None:
+        """Add a node, return a popped node, or record a node's new load."""
+        self.active += info.active - self.loads.get(info, 0)
+        self.loads[info] = info.active
+        heappush(self._heap, (info.active, info.order, info))
+        if len(self._heap) > 2 * len(self.loads):
+            self._rebuild_heap()
+
+    def pop(self) -> NodeInfo | None:
+        """Return the next node by load, until it is pushed again. A node may come twice."""
+        while self._heap:
+            load, _, info = heappop(self._heap)
+            if self.loads.get(info) == load:  # else the entry is outdated
+                return info
+        return None
+
+    def remove(self, info: NodeInfo) -> None:
+        """Remove a node."""
+        self.active -= self.loads.pop(info)
+
+    def _rebuild_heap(self) -> None:
+        self._heap = [(load, info.order, info) for info, load in self.loads.items()]
+        heapify(self._heap)
 
 
 class PreferenceLevel:
@@ -72,43 +78,69 @@ Subtree = NodePool | PreferenceLevel
 
 
 class EligibleNodeTree:
-    """The tree of eligible nodes; `root` is None if no node is eligible."""
+    """The nodes that pass the static filters of these requirements. It starts empty."""
 
-    def __init__(self, candidates: Iterable[NodeInfo], preferences: Sequence[str]) -> None:
-        self._preferences = tuple(preferences)
-        self._paths: dict[int, LabelPath] = {}
-        self._pools: list[NodePool] = []
-        self._node_orders: set[int] = set()
-        groups: dict[LabelPath, list[NodeInfo]] = {}
-        for info in candidates:
-            self._node_orders.add(info.order)
-            groups.setdefault(self.get_path(info), []).append(info)
-        self.root = self._build_tree(groups, 0) if groups else None
+    def __init__(self, requirements: Requirements) -> None:
+        self._pipeline = FilterPipeline(requirements)
+        self._preferences = requirements.preferences
+        # The version of each node that was filtered, and its path; also of ineligible nodes.
+        self._nodes: dict[NodeInfo, Node] = {}
+        self._paths: dict[NodeInfo, LabelPath] = {}
+        self._pools: dict[LabelPath, NodePool] = {}
+        self._root: Subtree | None = None
 
-    def get_path(self, info: NodeInfo) -> LabelPath:
-        """Return the node's value for each spread label."""
-        path = self._paths.get(info.order)
-        if path is None:
-            path = tuple(get_node_label(info.node, descriptor) for descriptor in self._preferences)
-            self._paths[info.order] = path
-        return path
+    @property
+    def root(self) -> Subtree | None:
+        """The tree; None if no node is eligible."""
+        if self._root is None and self._pools:
+            self._root = self._build_tree(sorted(self._pools), 0)
+        return self._root
 
-    def __contains__(self, info: NodeInfo) -> bool:
-        return info.order in self._node_orders
+    def update(self, info: NodeInfo) -> None:
+        """Record a new node, or a change of a node or of its load."""
+        pool = self._pools.get(self._paths.get(info, ()))
+        load = None if pool is None else pool.loads.get(info)
+        if self._nodes.get(info) is not info.node:
+            if load is not None:
+                self._remove(info)
+            self._add(info)
+        elif pool is not None and load is not None and load != info.active:
+            pool.push(info)
 
-    def refresh(self) -> None:
-        """Update all loads after tasks have ended."""
-        for pool in self._pools:
-            pool.refresh()
+    def group_by_path(
+        self, counts: Mapping[NodeInfo, int]
+    ) -> Mapping[LabelPath, Mapping[NodeInfo, int]]:
+        """Split numbers of tasks by the paths of their nodes."""
+        if not self._preferences:
+            return {(): counts}
+        groups: dict[LabelPath, dict[NodeInfo, int]] = {}
+        for info, count in counts.items():
+            groups.setdefault(self._paths[info], {})[info] = count
+        return groups
 
-    def _build_tree(self, groups: dict[LabelPath, list[NodeInfo]], depth: int) -> Subtree:
+    def _add(self, info: NodeInfo) -> None:
+        self._nodes[info] = info.node
+        path = tuple(get_node_label(info.node, descriptor) for descriptor in self._preferences)
+        if path:
+            self._paths[info] = path
+        if self._pipeline.filter_static((info,)):
+            if path not in self._pools:
+                self._pools[path], self._root = NodePool(), None
+            self._pools[path].push(info)
+
+    def _remove(self, info: NodeInfo) -> None:
+        path = self._paths.get(info, ())
+        self._pools[path].remove(info)
+        if not self._pools[path].loads:
+            del self._pools[path]
+            self._root = None
+
+    def _build_tree(self, paths: list[LabelPath], depth: int) -> Subtree:
         if depth == len(self._preferences):
-            (infos,) = groups.values()
-            self._pools.append(NodePool(infos))
-            return self._pools[-1]
-        subgroups: dict[str, dict[LabelPath, list[NodeInfo]]] = {}
-        for path, infos in sorted(groups.items(), key=lambda item: item[0]):
-            subgroups.setdefault(path[depth], {})[path] = infos
+            return self._pools[paths[0]]
+        groups: dict[str, list[LabelPath]] = {}
+        for path in paths:
+            groups.setdefault(path[depth], []).append(path)
         return PreferenceLevel(
-            {value: self._build_tree(subgroup, depth + 1) for value, subgroup in subgroups.items()}
+            {value: self._build_tree(group, depth + 1) for value, group in groups.items()}
         )

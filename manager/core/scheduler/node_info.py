@@ -42,11 +42,18 @@ class NodeInfo:
         self.active = 0
         self._tasks: dict[str, _TaskRecord] = {}
         self._failures: dict[ServiceVersion, list[int]] = {}
-        self.replace(node)
+        self.node = node
+        self._compute_resources()
 
     def replace(self, node: Node) -> None:
-        """Replace the node object, and recompute its free resources. Its tasks are kept."""
+        """Replace the node object. Its tasks are kept."""
+        has_same_description = node.description == self.node.description
         self.node = node
+        if not has_same_description:
+            self._compute_resources()
+
+    def _compute_resources(self) -> None:
+        node = self.node
         self.free = AvailableResources(node.description.Resources)
         self.ports: dict[HostPort, int] = {}
         self.plugins = frozenset(
@@ -80,16 +87,16 @@ class NodeInfo:
         record.is_active = task.desired_state <= TaskState.COMPLETE
         self._add_record(task.id, record)
 
-    def remove(self, task_id: str) -> bool:
-        """Remove an ended task; return False if it was not here."""
+    def remove(self, task_id: str) -> Requirements | None:
+        """Remove an ended task; return its requirements, or None if it was not here."""
         record = self._tasks.pop(task_id, None)
         if record is None:
-            return False
+            return None
         self.free.release(record.requirements.reservation, record.generic_resources)
         self._count_ports(record.requirements, -1)
         if record.is_active:
             self._count_active(record.requirements.service_id, -1)
-        return True
+        return record.requirements
 
     def record_failure(self, version: ServiceVersion, now_ns: int) -> None:
         """Record the failure of a task."""

@@ -93,6 +93,16 @@ class PendingTasks:
         if version in self._groups:
             self._unschedulable.add(version)
 
+    def count_unschedulable(self) -> tuple[int, int]:
+        """Return the number of versions that are marked unschedulable, and of their tasks."""
+        groups = [self._groups[version] for version in self._unschedulable]
+        return len(groups), sum(len(group.preassigned) + len(group.unassigned) for group in groups)
+
+    @property
+    def has_unschedulable(self) -> bool:
+        """Return whether any version is marked unschedulable."""
+        return bool(self._unschedulable)
+
     def retry_all(self) -> None:
         """Clear all unschedulable marks."""
         self._unschedulable.clear()

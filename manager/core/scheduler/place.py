@@ -11,7 +11,7 @@ from manager.core.scheduler.layout import EligibleNodeTree
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements
-from manager.core.scheduler.spread import DecisionTree, NodeServiceStats
+from manager.core.scheduler.spread import DecisionTree, ServiceLoad
 
 ASSIGNED_MESSAGE = "scheduler assigned task to node"
 CONFIRMED_MESSAGE = "scheduler confirmed task can run on preassigned node"
@@ -40,18 +40,17 @@ def place_tasks(
     task_ids: Sequence[str],
     requirements: Requirements,
     node_tree: EligibleNodeTree,
-    service_nodes: Iterable[NodeServiceStats],
+    load: ServiceLoad,
     all_nodes: Iterable[NodeInfo],
 ) -> list[Decision]:
     """Choose a node for each task, and record each assignment on its node.
 
-    node_tree:      the nodes that pass the static filters.
-    service_nodes:  the nodes that have tasks or recent failures of the service.
-    all_nodes:      used to explain why a task could not be placed.
+    node_tree:  the nodes that pass the static filters.
+    all_nodes:  used to explain why a task could not be placed.
 
-    Runs in O((tasks + service nodes) * log(nodes)).
+    Runs in O(tasks * log(nodes) + the nodes that have tasks of the service).
     """
-    tree = DecisionTree(requirements, node_tree, service_nodes)
+    tree = DecisionTree(requirements, node_tree, load)
     decisions: list[Decision] = []
     for index, task_id in enumerate(task_ids):
         info = tree.pick_node()
@@ -68,11 +67,10 @@ def place_tasks(
 
 
 def confirm_preassigned(
-    task_id: str, requirements: Requirements, info: NodeInfo | None
+    task_id: str, requirements: Requirements, pipeline: FilterPipeline, info: NodeInfo | None
 ) -> Decision:
     """Return the decision for a task that is preassigned to a node, as in global services."""
     infos: Iterable[NodeInfo] = () if info is None else (info,)
-    pipeline = FilterPipeline(requirements)
     if info is None or not pipeline.fits(info):
         return Unschedulable(task_id, pipeline.explain(infos))
     return Assignment(

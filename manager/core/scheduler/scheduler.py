@@ -11,16 +11,17 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 
-from msgspec.structs import replace
-
 from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.cluster_view import ClusterView
 from manager.core.scheduler.constraint import Constraint
+from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pending import PendingTasks
+from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.place import Decision, Unschedulable, confirm_preassigned, place_tasks
 from manager.core.scheduler.requirements import Requirements, ServiceVersion, build_requirements
+from manager.core.scheduler.spread import ServiceLoad
 
 _MIN_BATCH_SIZE = 512
 """The minimum number of a service's tasks to place before other services have their turn."""
@@ -53,7 +54,7 @@ class Scheduler:
 
     `get_slot_tasks` returns all tasks in the slot of a task. When a replacement is placed, the
     tasks that it replaces are not counted, since they will stop once it is running.
-    `get_scope_constraints` is asked once for each spec: a new access policy needs a new scheduler.
+    `get_scope_constraints` is asked once for each spec, until `forget_requirements`.
     """
 
     def __init__(
@@ -66,11 +67,27 @@ class Scheduler:
         self._view = ClusterView()
         self._pending = PendingTasks()
         self._requirements: dict[ServiceVersion, Requirements] = {}
+        self._is_retry_due = False
 
     @property
     def has_work(self) -> bool:
         """Return whether `schedule` could make any new decision."""
+        return self.has_new_work or self._is_retry_due
+
+    @property
+    def has_new_work(self) -> bool:
+        """Return whether tasks wait that were not tried yet."""
         return self._pending.has_schedulable
+
+    def estimate_retry_steps(self) -> int:
+        """Return about how many nodes and tasks a retry of the unschedulable tasks would visit."""
+        version_count, task_count = self._pending.count_unschedulable()
+        return version_count * len(self._view) + task_count
+
+    def forget_requirements(self) -> None:
+        """Compute the requirements of pending tasks again, after the access policy has changed."""
+        self._requirements.clear()
+        self._request_retry()
 
     def node(self, node_id: str) -> Node | None:
         """Return a node in the state that decisions are based on."""
@@ -80,12 +97,12 @@ class Scheduler:
     def set_node(self, node: Node) -> None:
         """Add or update a node."""
         if self._view.set_node(node):
-            self._pending.retry_all()
+            self._request_retry()
 
     def remove_node(self, node_id: str) -> None:
         """Remove a node and its tasks."""
         self._view.remove_node(node_id)
-        self._pending.retry_all()  # the reasons of waiting tasks may name the node
+        self._request_retry()  # the reasons of waiting tasks may name the node
 
     def set_task(self, task: Task, now_ns: int) -> None:
         """Add or update a task. A failure counts against its node.
@@ -99,7 +116,7 @@ class Scheduler:
             self._pending.add(task)
             return
         self._pending.remove(task.id)
-        if task.node_id and TaskState.PENDING < state <= TaskState.RUNNING:
+        if task.node_id and TaskState.PENDING.rank < state.rank <= TaskState.RUNNING.rank:
             self._view.add_task(task, self._get_requirements(task))
         elif self._release(task.id) and state in _FAILED_STATES:
             self._view.record_failure(task.node_id, version, now_ns)
@@ -113,20 +130,23 @@ class Scheduler:
         """Undo a decision that was not committed; `task` is the current object."""
         self.set_task(task, 0)
 
-    def schedule(self, now_ns: int) -> Iterator[list[Decision]]:
+    def schedule(self, now_ns: int, *, may_retry: bool = True) -> Iterator[list[Decision]]:
         """Yield decisions in batches, with services taking turns, until no task can be placed.
 
         A batch concerns one service and about 500 tasks, more on a large cluster. Services take
         turns so that they share scarce resources. A task without a suitable node is returned once,
-        and tried again when a node changes or a task releases resources.
+        and tried again when a node changes or a task releases resources, unless `may_retry` is off.
         """
+        if may_retry and self._is_retry_due:
+            self._is_retry_due = False
+            self._pending.retry_all()
         versions = self._pending.schedulable()
         for version in versions:
             if decisions := self._decide_or_report_error(
                 version, partial(self._confirm_preassigned, version)
             ):
                 yield decisions
-        batch_size = max(_MIN_BATCH_SIZE, len(self._view) // 2)
+        batch_size = max(_MIN_BATCH_SIZE, len(self._view) // 5)
         current_round = versions
         while current_round:
             next_round = []
@@ -169,8 +189,9 @@ class Scheduler:
         if not tasks:
             return []
         requirements = self._get_requirements(tasks[0])
+        pipeline = FilterPipeline(requirements)
         decisions = [
-            confirm_preassigned(task.id, requirements, self._view.info(task.node_id))
+            confirm_preassigned(task.id, requirements, pipeline, self._view.info(task.node_id))
             for task in tasks
         ]
         self._record_assignments(version, decisions)
@@ -188,19 +209,13 @@ class Scheduler:
             return []
         requirements, view = self._get_requirements(sample), self._view
         task_ids = self._pending.unassigned(version, batch_size)
-        leaving = self._count_tasks_being_replaced(task_ids)
-        node_tree, service_nodes = (
-            view.node_tree(requirements),
-            view.service_nodes(requirements, now_ns),
+        load = ServiceLoad(
+            view.count_tasks(requirements.service_id),
+            self._count_tasks_being_replaced(task_ids),
+            view.count_failures(version, now_ns),
         )
-        if leaving:
-            service_nodes = [
-                replace(entry, tasks=entry.tasks - count, leaving=count)
-                if (count := leaving[entry.info.node.id])
-                else entry
-                for entry in service_nodes
-            ]
-        decisions = place_tasks(task_ids, requirements, node_tree, service_nodes, view.infos)
+        tree = view.node_tree(requirements)
+        decisions = place_tasks(task_ids, requirements, tree, load, view.infos)
         self._record_assignments(version, decisions)
         last = decisions[-1]
         if isinstance(last, Unschedulable):
@@ -212,18 +227,19 @@ class Scheduler:
             decisions += [Unschedulable(task_id, last.reason) for task_id in remaining_ids]
         return decisions
 
-    def _count_tasks_being_replaced(self, task_ids: Sequence[str]) -> Counter[str]:
+    def _count_tasks_being_replaced(self, task_ids: Sequence[str]) -> Counter[NodeInfo]:
         """Return the number of tasks on each node that will stop once these tasks run."""
         if len(task_ids) > _MAX_REPLACEMENTS:
             return Counter()
         waiting = filter(None, map(self._pending.task, task_ids))
         return Counter(
-            other.node_id
+            info
             for task in waiting
             for other in self._get_slot_tasks(task)
             if other.id != task.id
             and other.desired_state <= TaskState.COMPLETE
             and TaskState.PENDING < other.status.State <= TaskState.RUNNING
+            and (info := self._view.info(other.node_id)) is not None
         )
 
     def _record_assignments(self, version: ServiceVersion, decisions: list[Decision]) -> None:
@@ -252,9 +268,12 @@ class Scheduler:
             self._requirements[version] = requirements
         return requirements
 
+    def _request_retry(self) -> None:
+        self._is_retry_due = self._pending.has_unschedulable
+
     def _release(self, task_id: str) -> bool:
         """Release a task's resources; return False if it held none."""
         if not self._view.release_task(task_id):
             return False
-        self._pending.retry_all()
+        self._request_retry()
         return True

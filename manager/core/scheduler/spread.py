@@ -10,7 +10,7 @@ the top is reinserted with its current key.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Mapping
 from heapq import heapify, heappop, heappush, heapreplace
 
 from msgspec import Struct
@@ -21,44 +21,44 @@ from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements
 
 
-class NodeServiceStats(Struct, frozen=True):
-    """One service's task and failure counts on a node.
+class ServiceLoad(Struct, frozen=True):
+    """One service's numbers on each node; a node without an entry has 0.
 
-    `tasks` counts for spreading even if the node is full. It excludes the `leaving` tasks, which
-    are about to be replaced.
+    tasks:     the active tasks, which count for spreading even if the node is full.
+    leaving:   the tasks among them that are about to be replaced, and so do not count.
+    failures:  the recent failures.
     """
 
-    info: NodeInfo
-    tasks: int
-    failures: int
-    leaving: int = 0
+    tasks: Mapping[NodeInfo, int]
+    leaving: Mapping[NodeInfo, int]
+    failures: Mapping[NodeInfo, int]
 
 
 class DecisionTree:
     """Chooses nodes for tasks that have the same requirements.
 
-    It pops nodes from the heaps of a shared node tree. Call `close` to push them back.
+    It pops nodes from the pools of a shared node tree. Call `close` to push them back.
     """
 
     def __init__(
-        self,
-        requirements: Requirements,
-        node_tree: EligibleNodeTree,
-        service_nodes: Iterable[NodeServiceStats],
+        self, requirements: Requirements, node_tree: EligibleNodeTree, load: ServiceLoad
     ) -> None:
-        self._requirements = requirements
+        self._service_id = requirements.service_id
         self._pipeline = FilterPipeline(requirements)
+        self._load = load
         self._leaves: list[_Leaf] = []
-        self._counts: dict[LabelPath, int] = {}
-        self._service_nodes: dict[LabelPath, list[NodeServiceStats]] = {}
-        for entry in service_nodes:
-            path = node_tree.get_path(entry.info)
-            if entry.info in node_tree:
-                self._service_nodes.setdefault(path, []).append(entry)
+        counts = {**dict.fromkeys(load.failures, 0), **load.tasks}
+        for info, count in load.leaving.items():
+            if info in load.tasks:
+                counts[info] -= count
+        self._groups = node_tree.group_by_path(counts)
+        self._totals: dict[LabelPath, int] = {}
+        for path, group in self._groups.items():
+            total = sum(group.values())
             for depth in range(len(path) + 1):
-                prefix = path[:depth]
-                self._counts[prefix] = self._counts.get(prefix, 0) + entry.tasks
-        self._root = self._build(node_tree.root, ()) if node_tree.root is not None else None
+                self._totals[path[:depth]] = self._totals.get(path[:depth], 0) + total
+        root = node_tree.root
+        self._root = None if root is None else self._build(root, ())
 
     def pick_node(self) -> NodeInfo | None:
         """Return the best node with free capacity, None if all are full.
@@ -68,24 +68,18 @@ class DecisionTree:
         return self._root.pick_node() if self._root is not None else None
 
     def close(self) -> None:
-        """Push the popped nodes back onto the node tree's heaps."""
+        """Push the popped nodes back onto the node tree's pools."""
         for leaf in self._leaves:
             leaf.close()
 
     def _build(self, subtree: Subtree, path: LabelPath) -> _Branch | _Leaf:
-        tasks = self._counts.get(path, 0)
         if isinstance(subtree, NodePool):
-            leaf = _Leaf(
-                self._requirements.service_id,
-                self._pipeline,
-                subtree,
-                tasks,
-                self._service_nodes.get(path, []),
-            )
+            counts = self._groups.get(path, {})
+            leaf = _Leaf(self._service_id, self._pipeline, subtree, counts, self._load)
             self._leaves.append(leaf)
             return leaf
         children = [self._build(child, (*path, value)) for value, child in subtree.branches.items()]
-        return _Branch(tasks, subtree.load, children)
+        return _Branch(self._totals.get(path, 0), subtree.load, children)
 
 
 class _Branch:
@@ -121,71 +115,53 @@ class _Leaf:
     The other nodes are in `_heap`, as (failures, service tasks, all tasks, order, node).
     """
 
-    __slots__ = (
-        "_has_dynamic_filters",
-        "_heap",
-        "_leaving",
-        "_pipeline",
-        "_pool",
-        "_popped",
-        "_service_id",
-        "_used_orders",
-        "tasks",
-    )
-
     def __init__(
         self,
         service_id: str,
         pipeline: FilterPipeline,
         pool: NodePool,
-        tasks: int,
-        service_nodes: list[NodeServiceStats],
+        counts: Mapping[NodeInfo, int],
+        load: ServiceLoad,
     ) -> None:
-        self.tasks = tasks
+        self.tasks = sum(counts.values())
         self._service_id = service_id
         self._pipeline = pipeline
         self._has_dynamic_filters = pipeline.has_dynamic_filters
-        self._pool = pool
-        self._popped: list[NodeInfo] = []
-        self._used_orders = {entry.info.order for entry in service_nodes}
-        self._leaving = {
-            entry.info.order: entry.leaving for entry in service_nodes if entry.leaving
-        }
+        self._active, self._size = pool.active, len(pool.loads)
+        self._counts = counts
+        self._leaving = {info: count for info, count in load.leaving.items() if info in load.tasks}
+        self._popped: set[NodeInfo] = set()
+        # Skipping the service's nodes in the shared pool pays only while they are the minority.
+        is_minority = 2 * len(counts) <= self._size
+        self._pool = pool if is_minority else NodePool(pool.loads.keys() - counts.keys())
         self._heap = [
-            (entry.failures, entry.tasks, entry.info.active, entry.info.order, entry.info)
-            for entry in service_nodes
+            (load.failures.get(info, 0), count, info.active, info.order, info)
+            for info, count in counts.items()
+            if info in pool.loads
         ]
         heapify(self._heap)
 
     @property
     def load(self) -> float:
-        return self._pool.load
+        return self._active / self._size
 
     def pick_node(self) -> NodeInfo | None:
         info = self._pick_unused_node() or self._pick_service_node()
         if info is not None:
             self.tasks += 1
-            self._pool.active += 1
+            self._active += 1
         return info
 
     def close(self) -> None:
-        self._pool.push_all(self._popped)
-        self._popped = []
+        for info in self._popped:
+            self._pool.push(info)
 
     def _pick_unused_node(self) -> NodeInfo | None:
-        heap = self._pool.heap
-        while heap:
-            active, order, info = heap[0]
-            if info.active != active:
-                heapreplace(heap, (info.active, order, info))
-                continue
-            heappop(heap)
-            self._popped.append(info)
-            if order in self._used_orders:
-                continue
-            self._used_orders.add(order)
-            if not self._has_dynamic_filters or self._pipeline.has_capacity(info):
-                heappush(self._heap, (0, 1, active + 1, order, info))
+        while (info := self._pool.pop()) is not None:
+            is_unused = info not in self._popped and info not in self._counts
+            self._popped.add(info)
+            if is_unused and (not self._has_dynamic_filters or self._pipeline.has_capacity(info)):
+                heappush(self._heap, (0, 1, info.active + 1, info.order, info))
                 return info
         return None
 
@@ -193,7 +169,7 @@ class _Leaf:
         heap, service_id = self._heap, self._service_id
         while heap:
             failures, tasks, active, order, info = heap[0]
-            current = info.by_service.get(service_id, 0) - self._leaving.get(order, 0)
+            current = info.by_service.get(service_id, 0) - self._leaving.get(info, 0)
             if current != tasks or info.active != active:
                 heapreplace(heap, (failures, current, info.active, order, info))
             elif self._has_dynamic_filters and not self._pipeline.has_capacity(info):

@@ -204,6 +204,10 @@ class View:
         """The schema of the cluster's state."""
         return self._state.schema
 
+    def list_keys(self, table: Table[T], index: str) -> list[str]:
+        """Return the keys of an index that have objects, sorted."""
+        return sorted(self._state.tables[table.kind].indexes[index])
+
     def rows(self, table: Table[T]) -> Rows[T]:
         """Return the objects of one table."""
         source: Any = self._state.tables[table.kind]

@@ -70,7 +70,8 @@ def count_update_stops(draft: ServiceDraft) -> int | None:
     budget = get_budget(draft.service.spec)
     if budget is None:
         return None
-    return max(budget, 1) - len(_list_unavailable(draft, draft.slots().values()))
+    unavailable = _list_unavailable(draft, draft.slots().values())
+    return max(budget, 1) - len(unavailable) - len(draft.omitted.starting)
 
 
 def is_available(draft: ServiceDraft, task: Task) -> bool:

@@ -35,6 +35,7 @@ def move_drained_tasks(draft: ServiceDraft) -> None:
     """Advance each move. In a rollout, a task stays on its side, and each side has the budget."""
     if not any(is_moving_tasks(draft.nodes.get(task.node_id)) for task in draft.tasks):
         return
+    draft.include(draft.omitted.starting)  # they count against the budget
     for tasks in (tasks for side in draft.sides() for tasks in side):
         _stop_replaced_task(draft, tasks)
     for side in draft.sides():

@@ -9,7 +9,7 @@ from manager.core.dependencies import find_service
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_stale
-from manager.core.orchestrator.draft import SlotKey
+from manager.core.orchestrator.omitted_slots import SlotKey
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.slots import group_slot_histories, is_global, list_eligible_node_ids

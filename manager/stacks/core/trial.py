@@ -18,8 +18,9 @@ from manager.claims.core.placement import explain_pending, pin_to_claim
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import update_policy
-from manager.core.orchestrator.draft import SlotKey, slot_order
+from manager.core.orchestrator.draft import slot_order
 from manager.core.orchestrator.new_task import new_task
+from manager.core.orchestrator.omitted_slots import SlotKey
 from manager.core.orchestrator.slots import is_global, list_eligible_node_ids
 from manager.core.orchestrator.view import ServiceView
 from manager.core.rollout.changes import active_rollout

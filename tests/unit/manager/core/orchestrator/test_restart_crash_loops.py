@@ -12,7 +12,8 @@ from api.types.tasks import RestartPolicy, TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import CreateTask
 from manager.core.orchestrator.defaults import SECOND_NS
-from manager.core.orchestrator.draft import SlotKey, get_slot_key
+from manager.core.orchestrator.draft import get_slot_key
+from manager.core.orchestrator.omitted_slots import SlotKey
 from tests.examples import scaled
 from tests.unit.manager.core.orchestrator.world import GLOBAL, World, replicas, spec
 

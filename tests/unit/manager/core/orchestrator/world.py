@@ -38,6 +38,7 @@ from manager.core.orchestrator.reconcile import reconcile
 from manager.core.orchestrator.view import ServiceView, is_schedulable
 from manager.core.task_state import apply_status
 from process.times import to_api_time
+from tests.unit.manager.core.orchestrator.index_check import IndexCheck
 from tests.unit.manager.core.scheduler.samples import node
 
 S = TaskState
@@ -100,6 +101,7 @@ class World:
         self.should_rebalance = False
         self.wake_ns = 0
         self.fails: Callable[[Task], bool] = lambda _: False
+        self._index_check = IndexCheck()
         self._ids = count(1)
         self._versions = count(2)
 
@@ -146,7 +148,9 @@ class World:
         """Reconcile once, and return the applied actions."""
         if self.service is None:
             return []
-        plan = reconcile(self.view(), self.now_ns, lambda: f"t{next(self._ids)}")
+        view = self.view()
+        plan = reconcile(view, self.now_ns, lambda: f"t{next(self._ids)}")
+        self._index_check.compare(view, self.now_ns, plan)
         self.wake_ns = plan.wake_ns
         for action in plan.actions:
             self._apply(action)

@@ -1,0 +1,149 @@
+"""Classify the slots of a large service, so that a reconciliation reads only the active slots.
+
+    a task or node changes ──► changed ──► active    `reconcile` reads it; then it is changed
+                                  └──────► omitted   settled, starting, outdated, missing or vacant
+
+A slot is omitted only if no step of `reconcile` acts on it until the slot or its node changes. A
+step that chooses among omitted slots, to scale or update, includes them (`ServiceDraft.include`).
+The index is a cache: the plans are the same with and without it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+
+from msgspec.structs import replace
+
+from api.types.tasks import TaskState
+from manager.core.objects.node import Node
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.dirty import needs_update
+from manager.core.orchestrator.draft import ServiceDraft
+from manager.core.orchestrator.ending_leases import has_ending_lease
+from manager.core.orchestrator.global_ import meets_constraints
+from manager.core.orchestrator.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
+from manager.core.orchestrator.restart import is_finished
+from manager.core.orchestrator.updater import RunningUpdate, get_running_update
+from manager.core.orchestrator.view import ServiceView, is_schedulable, may_keep_tasks
+from manager.drain.core.lifecycle import is_healthy
+
+
+class SlotIndex:
+    """The classified slots of a replicated or global service that is in no rollout.
+
+    `changed` holds the slots to classify. The owner adds a slot when its tasks or their nodes
+    change, and starts a new index when `is_valid_for` fails.
+    """
+
+    def __init__(self, service: Service, keys: Iterable[SlotKey]) -> None:
+        self.changed = set(keys)
+        self._spec = service.spec
+        self._update = get_running_update(service)
+        self._omitted = OmittedSlots()
+        self._is_in_use = False
+
+    def is_valid_for(self, service: Service) -> bool:
+        """Return whether the classes hold for a version of the service; scaling keeps them."""
+        spec = service.spec
+        has_same_spec = spec is self._spec or replace(spec, Mode=self._spec.Mode) == self._spec
+        return has_same_spec and get_running_update(service) == self._update
+
+    def refresh(
+        self,
+        service: Service,
+        nodes: Mapping[str, Node],
+        load: Callable[[SlotKey], list[Task]],
+        now_ns: int,
+    ) -> OmittedSlots | None:
+        """Classify changed slots; return the result for one reconciliation, or None if more remain.
+
+        load: returns the stored tasks of a slot.
+        """
+        omitted = self._omitted
+        if self._is_in_use:
+            self.changed |= omitted.included
+        omitted.load = load
+        draft = ServiceDraft(ServiceView(service=service, nodes=nodes), now_ns, str)
+        for _ in range(min(len(self.changed), MAX_SLOTS_PER_PASS)):
+            key = self.changed.pop()
+            omitted.forget(key)
+            if not _try_omit(draft, self._update, omitted, key):
+                omitted.included.add(key)
+        self._is_in_use = not self.changed
+        if self.changed:
+            return None
+        self.changed = set()  # an emptied set keeps its memory
+        return omitted
+
+
+def may_change_class(old: Task | None, task: Task) -> bool:
+    """Return whether a task's change concerns the index; the steps before it runs do not."""
+    return (
+        old is None
+        or old is task  # it was deleted
+        or task.status.State.rank >= TaskState.RUNNING.rank
+        or old.desired_state is not task.desired_state
+    )
+
+
+def _try_omit(
+    draft: ServiceDraft, update: RunningUpdate | None, omitted: OmittedSlots, key: SlotKey
+) -> bool:
+    """Record a slot as omitted, unless it is active; return whether it was omitted."""
+    tasks = omitted.load(key)
+    updated = None if update is None else update.find_task(draft, tasks)
+    if update is not None and updated is not None and not update.has_passed(draft, updated):
+        return False
+    if any(task.ending_task_id for task in tasks):
+        return False
+    runnable = [task for task in tasks if draft.is_runnable(task)]
+    if not runnable:
+        return _try_omit_empty(draft, omitted, key, tasks)
+    task = runnable[0]
+    if len(runnable) > 1 or not _is_undisturbed(draft, task):
+        return False
+    is_running = task.status.State is TaskState.RUNNING
+    if needs_update(draft.service, task, draft.nodes.get(task.node_id)):
+        if not is_running or updated is not None or not _has_active_node(draft, task):
+            return False
+        omitted.outdated.add(key)
+    elif not is_running:
+        omitted.starting.add(key)
+    elif updated is not None:
+        omitted.updated.add(key)
+    omitted.filled[key] = task.node_id if is_running else ""
+    return True
+
+
+def _try_omit_empty(
+    draft: ServiceDraft, omitted: OmittedSlots, key: SlotKey, tasks: list[Task]
+) -> bool:
+    """Omit a slot without a runnable task, unless it has finished or has tasks to remove."""
+    node = draft.nodes.get(key) if isinstance(key, str) else None
+    if node is None:
+        return all(task.desired_state >= TaskState.REMOVE for task in tasks)
+    if any(is_finished(task, draft.now_ns) for task in tasks):
+        return False
+    if is_schedulable(node) and meets_constraints(draft.service, node):
+        omitted.missing.add(key)
+    return True
+
+
+def _is_undisturbed(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a task is starting or healthy, and may stay on its node."""
+    if task.desired_state is not TaskState.RUNNING or has_ending_lease(task):
+        return False
+    if task.status.State.rank >= TaskState.RUNNING.rank and not is_healthy(task):
+        return False
+    if not task.node_id:
+        return True
+    node = draft.nodes.get(task.node_id)
+    if node is None or not may_keep_tasks(node):
+        return False
+    return bool(task.slot) or meets_constraints(draft.service, node)
+
+
+def _has_active_node(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether an update would visit a task's slot; it skips a global task's paused node."""
+    return bool(task.slot) or is_schedulable(draft.nodes[task.node_id])

@@ -1,0 +1,72 @@
+"""Check that a service's plan is the same when a `SlotIndex` omits slots."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from manager.core.objects.node import Node
+from manager.core.objects.task import Task
+from manager.core.orchestrator.actions import Action, CreateTask, ReconcilePlan
+from manager.core.orchestrator.draft import get_slot_key
+from manager.core.orchestrator.omitted_slots import SlotKey
+from manager.core.orchestrator.reconcile import reconcile
+from manager.core.orchestrator.slot_index import SlotIndex, may_change_class
+from manager.core.orchestrator.slots import is_global
+from manager.core.orchestrator.view import ServiceView
+
+
+class IndexCheck:
+    """Keeps an index up to date as the orchestrator's loop does, by comparing successive views."""
+
+    def __init__(self) -> None:
+        self._index: SlotIndex | None = None
+        self._tasks: dict[str, Task] = {}
+        self._nodes: dict[str, Node] = {}
+
+    def compare(self, view: ServiceView, now_ns: int, expected: ReconcilePlan) -> None:
+        """Assert that the index leads to the `expected` plan, which was made from all tasks."""
+        service = view.service
+        is_special = service.job or view.rollout or view.aborted_ns or view.should_rebalance
+        if is_special or service.is_removed:
+            self._index = None
+            return
+        if self._index is None or not self._index.is_valid_for(service):
+            self._index, self._tasks, self._nodes = SlotIndex(service, ()), {}, {}
+        self._index.changed.update(self._find_changed_slots(view))
+
+        def load(key: SlotKey) -> list[Task]:
+            return [task for task in view.tasks if get_slot_key(task) == key]
+
+        omitted = self._index.refresh(service, view.nodes, load, now_ns)
+        assert omitted is not None
+        tasks = [task for task in view.tasks if get_slot_key(task) in omitted.included]
+        new_ids = (f"new{number}" for number in range(len(expected.actions) + 100))
+        plan = reconcile(replace(view, tasks=tasks, omitted=omitted), now_ns, new_ids.__next__)
+        assert _count(plan.actions) == _count(expected.actions)
+        assert plan.wake_ns == expected.wake_ns
+
+    def _find_changed_slots(self, view: ServiceView) -> set[SlotKey]:
+        old_tasks, self._tasks = self._tasks, {task.id: task for task in view.tasks}
+        old_nodes, self._nodes = self._nodes, dict(view.nodes)
+        node_ids = {
+            node_id
+            for node_id in (*old_nodes, *view.nodes)
+            if old_nodes.get(node_id) is not view.nodes.get(node_id)
+        }
+        changed = [task for task in old_tasks.values() if task.id not in self._tasks]
+        for task in view.tasks:
+            old = old_tasks.get(task.id)
+            if task.node_id in node_ids or (old is not task and may_change_class(old, task)):
+                changed.append(task)
+        return {*map(get_slot_key, changed), *(node_ids if is_global(view.service) else ())}
+
+
+def _count(actions: Iterable[Action]) -> Counter[str]:
+    """Return the actions without their order, and without the ids of new tasks."""
+    return Counter(
+        repr(replace(action.task, id="") if isinstance(action, CreateTask) else action)
+        for action in actions
+    )
