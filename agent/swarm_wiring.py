@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from agent.access.replica import AccessReplica
 from agent.adapters.interfaces import find_source_address, list_interfaces
@@ -22,7 +23,6 @@ from agent.startup.config import DaemonConfig
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.info import SwarmView
 from agent.swarm.networks import NodeNetworksEnv
-from agent.swarm.node import SwarmNode
 from api.access.control import AccessControl
 from api.audit.recorder import DIRECTORY_NAME
 from api.http.app import Api, LazyRoutes
@@ -36,6 +36,9 @@ from engine.wiring import Engine
 from process.clock import SystemClock
 from process.lazy_imports import lazy_imports, load
 from registry.credentials import parse_credentials
+
+if TYPE_CHECKING:  # only a member of a swarm loads it
+    from agent.swarm.node import SwarmNode
 
 with lazy_imports():
     from agent import node_wiring

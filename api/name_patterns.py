@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from functools import lru_cache
+from typing import TYPE_CHECKING
 
-import re2
+if TYPE_CHECKING:
+    import re2
 
-_OPTIONS = re2.Options()
-_OPTIONS.log_errors = False
-_OPTIONS.max_mem = 1 << 20
+_MAX_PATTERN_BYTES = 1 << 20
 _CACHE_SIZE = 64
 
 
@@ -34,7 +34,12 @@ def _matches(pattern: str, text: str) -> bool:
 @lru_cache(_CACHE_SIZE)
 def compile_re2(pattern: str) -> re2._Regexp | None:
     """Return a compiled pattern; None if it is invalid or too large."""
+    import re2  # noqa: PLC0415 - it takes 3 MB with the C++ library
+
+    options = re2.Options()
+    options.log_errors = False
+    options.max_mem = _MAX_PATTERN_BYTES
     try:
-        return re2.compile(pattern, _OPTIONS)
+        return re2.compile(pattern, options)
     except (re2.error, UnicodeEncodeError):  # the latter: a lone surrogate from JSON
         return None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib.util
 import sys
 
 _UNUSED = (
@@ -16,3 +17,10 @@ def block_unused_libraries() -> None:
     """Make their import fail in this process, as if they were not installed."""
     for name in _UNUSED:
         sys.modules.setdefault(name, None)  # type: ignore[arg-type]  # None blocks an import
+    _skip_package_init("uvicorn")  # it loads the command line, click and multiprocessing
+
+
+def _skip_package_init(name: str) -> None:
+    """Let a package's modules be imported without running its `__init__.py`."""
+    if name not in sys.modules and (spec := importlib.util.find_spec(name)):
+        sys.modules[name] = importlib.util.module_from_spec(spec)

@@ -5,15 +5,18 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from agent.core.addresses import HostInterfaces
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import SwarmStatus
 from agent.ports.manager_api import LocalManagerClient
 from agent.ports.node_file import NodeFile
-from agent.swarm.node import SwarmNode
 from api.types.nodes import NodeDescription
 from process.clock import Clock
+
+if TYPE_CHECKING:  # only a member of a swarm loads it
+    from agent.swarm.node import SwarmNode
 
 
 class SwarmMembership:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from secrets import token_bytes
 
-from manager.core.store.tables import CONFIGS, CREDENTIALS, SECRETS, Table
+from manager.core.store.tables import CONFIGS, CREDENTIALS, SECRETS, STACK_REVISIONS, Table
 from manager.drain.loop import DrainLoop
 from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
@@ -29,9 +29,14 @@ from manager.secrets.core.history import T
 from manager.secrets.core.names import is_older_version
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.retention_loop import RetentionLoop
-from manager.stacks.loop import StackLoop
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
+from process.lazy_imports import lazy_imports, load
+
+with lazy_imports():
+    from manager.access.logins import loop as credential_loop
+    from manager.secrets.generate import loop as renewal_loop
+    from manager.stacks import loop as stack_loop
 
 
 def create_service_loops(
@@ -59,7 +64,13 @@ def create_service_loops(
         "rollouts": RolloutLoop(store, clock, now_ns, reports).run,
         "secret_versions": partial(_remove_old_versions, store, clock, SECRETS),
         "config_versions": partial(_remove_old_versions, store, clock, CONFIGS),
-        "stacks": StackLoop(store, clock, now_ns).run,
+        "stacks": partial(
+            run_on_demand,
+            store,
+            STACK_REVISIONS,
+            lambda _: True,
+            partial(_run_stacks, store, clock, now_ns),
+        ),
         "renewals": partial(
             run_on_demand,
             store,
@@ -82,16 +93,19 @@ def create_service_loops(
     }
 
 
-async def _run_renewals(store: ReplicatedStore, clock: Clock) -> None:
-    from manager.secrets.generate.loop import RenewalLoop  # noqa: PLC0415 - most clusters never need it
+async def _run_stacks(store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int]) -> None:
+    await load(stack_loop)
+    await stack_loop.StackLoop(store, clock, now_ns).run()
 
-    await RenewalLoop(store, clock, token_bytes).run()
+
+async def _run_renewals(store: ReplicatedStore, clock: Clock) -> None:
+    await load(renewal_loop)
+    await renewal_loop.RenewalLoop(store, clock, token_bytes).run()
 
 
 async def _expire_credentials(store: ReplicatedStore, clock: Clock) -> None:
-    from manager.access.logins.loop import remove_expired_credentials  # noqa: PLC0415 - as above
-
-    await remove_expired_credentials(store, clock)
+    await load(credential_loop)
+    await credential_loop.remove_expired_credentials(store, clock)
 
 
 async def _remove_old_versions(store: ReplicatedStore, clock: Clock, table: Table[T]) -> None:

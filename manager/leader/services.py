@@ -46,6 +46,11 @@ from manager.store.replicated_store import ReplicatedStore
 from manager.trust.standby import run_verifier_standby
 from manager.tunnel.broker import NodeBroker
 from process.clock import Clock
+from process.lazy_imports import lazy_imports, load
+
+with lazy_imports():
+    from manager.secrets.drivers import loop as driver_loop
+    from manager.secrets.vault import loop as sync_loop
 
 T = TypeVar("T")
 
@@ -169,18 +174,16 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
 
 async def _run_secret_drivers(store: ReplicatedStore, clock: Clock, dispatch: DispatchLoop) -> None:
     async def run() -> None:
-        from manager.secrets.drivers.loop import DriverLoop  # noqa: PLC0415 - only if it is used
-
-        await DriverLoop(store, clock, dispatch).run()
+        await load(driver_loop)
+        await driver_loop.DriverLoop(store, clock, dispatch).run()
 
     await run_on_demand(store, SECRETS, lambda secret: is_plugin_secret(secret.spec), run)
 
 
 async def _sync_secrets(store: ReplicatedStore, clock: Clock, vault: VaultReader) -> None:
     async def run() -> None:
-        from manager.secrets.vault.loop import SyncLoop  # noqa: PLC0415 - most clusters never need it
-
-        await SyncLoop(store, clock, vault).run()
+        await load(sync_loop)
+        await sync_loop.SyncLoop(store, clock, vault).run()
 
     try:
         await run_on_demand(store, SECRETS, is_current_synced, run)

@@ -29,8 +29,6 @@ from manager.routes.local_call import serve_local
 from manager.server.listeners import GrpcServices, serve_grpc
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
-from manager.standalone.removal import schedule_rejoin
-from manager.standalone.run import run_standalone_tasks
 from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult
 from manager.startup.join import join_cluster
@@ -39,7 +37,12 @@ from manager.startup.state_directory import StateDirectory
 from manager.store.log_retention import watch_raft_config
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
+from process.lazy_imports import lazy_imports
 from process.tasks import finish_in_thread, wait_first
+
+with lazy_imports():
+    from manager.standalone import removal as standalone_removal
+    from manager.standalone import run as standalone_run
 
 if TYPE_CHECKING:
     from manager.unlock.auto_unlock import AutoUnlock
@@ -141,7 +144,9 @@ class ManagerComponents:
 
     async def _exit_when_removed(self) -> None:
         await self.consensus.removed.wait()
-        may_rejoin = self.options.peers and await schedule_rejoin(self.options, self.state)
+        may_rejoin = self.options.peers and await standalone_removal.schedule_rejoin(
+            self.options, self.state
+        )
         await self.clock.sleep(_REJOIN_DELAY_S if may_rejoin else _EXIT_DELAY_S)
         raise RemovedFromCluster
 
@@ -179,7 +184,7 @@ class ManagerComponents:
 
     async def _run_standalone_tasks(self) -> None:
         call_api = partial(serve_local, self.app)
-        await run_standalone_tasks(
+        await standalone_run.run_standalone_tasks(
             self.options, self.node_id, self.state, self.open_channel, call_api, self.clock
         )
 

@@ -20,15 +20,18 @@ from manager.server.listeners import (
     listen_on_socket,
     serve_http,
 )
-from manager.standalone.api import DockerApiApp, HealthOnlyApp, create_bootstrap_app
-from manager.standalone.bootstrap import choose_start_mode, load_init_config
-from manager.standalone.unlock import unlock_from_file
 from manager.startup.autolock import Unlocker
 from manager.startup.gc_tuning import tuned_gc
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.startup.state_directory import StateDirectory
 from process.clock import Clock
+from process.lazy_imports import lazy_imports
 from process.tasks import wait_first
+
+with lazy_imports():
+    from manager.standalone import api as standalone_api
+    from manager.standalone import bootstrap as standalone_bootstrap
+    from manager.standalone import unlock as standalone_unlock
 
 if TYPE_CHECKING:
     from manager.unlock.auto_unlock import AutoUnlock
@@ -68,12 +71,16 @@ async def run_process(
     """
     has_daemon = not options.peers
     unlocker = Unlocker(state.keys, access)
-    api = SwitchableApp(create_bootstrap_app(access) if options.health else unlocker.app)
+    api = SwitchableApp(
+        standalone_api.create_bootstrap_app(access) if options.health else unlocker.app
+    )
     async with AsyncExitStack() as stack:
         stack.callback(state.roll_back)
         # The health port opens first: liveness probes must pass while a manager waits to join.
         if options.health:
-            health_server = serve_http(HealthOnlyApp(api), listen_on_health_port(options.health))
+            health_server = serve_http(
+                standalone_api.HealthOnlyApp(api), listen_on_health_port(options.health)
+            )
             await stack.enter_async_context(health_server)
         if options.peers:
             start_settings = await wait_first(
@@ -89,7 +96,9 @@ async def run_process(
             socket = listen_on_socket(options.socket)
             await stack.enter_async_context(serve_http(api, socket, is_behind_daemon=has_daemon))
             if options.hosts:
-                docker_api = DockerApiApp(api, lambda: api.app is unlocker.app, access)
+                docker_api = standalone_api.DockerApiApp(
+                    api, lambda: api.app is unlocker.app, access
+                )
                 listeners = listen(options.hosts, ListenerAccess(tls=options.tls))
                 server = serve_http(docker_api, listeners, get_authority=get_authority)
                 await stack.enter_async_context(server)
@@ -123,8 +132,10 @@ async def _prepare_standalone(
     options: ManagerOptions, state: StateDirectory, clock: Clock
 ) -> tuple[ManagerOptions, InitConfig] | None:
     """Choose between restart, join and init; return the options and the init config."""
-    start_options = await choose_start_mode(options, state, clock)
-    return start_options, await load_init_config(options) if start_options.init else InitConfig()
+    start_options = await standalone_bootstrap.choose_start_mode(options, state, clock)
+    return start_options, await standalone_bootstrap.load_init_config(
+        options
+    ) if start_options.init else InitConfig()
 
 
 async def _stays_locked(
@@ -147,6 +158,6 @@ async def _wait_unlocked(unlocker: Unlocker, options: ManagerOptions, clock: Clo
     if options.unlock_key_file is not None:
         await wait_first(
             unlocker.unlocked.wait(),
-            unlock_from_file(options.unlock_key_file, unlocker.unlock, clock),
+            standalone_unlock.unlock_from_file(options.unlock_key_file, unlocker.unlock, clock),
         )
     await unlocker.unlocked.wait()

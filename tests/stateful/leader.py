@@ -18,11 +18,14 @@ from manager.loops.dispatch import DispatchLoop
 from manager.loops.overlays import OverlayLoop
 from manager.secrets.vault.loop import SyncLoop
 from manager.store.replicated_store import ReplicatedStore
+from process.lazy_imports import load_all
 from tests.fakes.metrics_provider import FakeMetricsProvider
 from tests.fakes.proposer import FakeProposer
 from tests.fakes.small_cluster import SmallCluster
 from tests.fakes.vault import FakeVault
 from tests.stateful.virtual_time import VirtualLoop
+
+load_all()  # a loop would import its module in a thread, which the simulated clock does not await
 
 _COMMIT_S = 0.002
 

@@ -17,7 +17,6 @@ from engine.adapters.worker_launcher import (
     ProcessRunner,
     run_with_processes,
 )
-from engine.builder.dockerfile.wildcards import escape_wildcards
 from engine.builder.fileops import jobs, read_files
 from engine.builder.fileops.content_hash import HashBudgetExceeded
 from engine.builder.fileops.core.chown import LinkRequiresNumericOwner, resolve_owner
@@ -31,16 +30,12 @@ from engine.builder.fileops.hash_cache import (
 from engine.builder.fileops.layer_directory import CopyConflict
 from engine.builder.fileops.process import run_job
 from engine.builder.fileops.select_sources import MissingPath, read_small_file
-from engine.builder.plan.steps import (
-    CopyFiles,
-    CopyPart,
-    GitFiles,
-    InlineFiles,
-    MakeDirectory,
-    RemoteFile,
-    Source,
-)
 from engine.core.runtime.id_maps import IdMaps, UnmappedId
+from process.lazy_imports import lazy_imports
+
+with lazy_imports():
+    from engine.builder.dockerfile import wildcards
+    from engine.builder.plan import steps
 
 Result = TypeVar("Result")
 
@@ -65,7 +60,7 @@ class FileOps:
     async def digest(
         self,
         tree: FileTree,
-        part: CopyPart,
+        part: steps.CopyPart,
         exclude: Sequence[str] = (),
         *,
         keeps_parents: bool = False,
@@ -97,7 +92,7 @@ class FileOps:
     async def copy(
         self,
         trees: Sequence[FileTree],
-        action: CopyFiles,
+        action: steps.CopyFiles,
         layer: NewLayer,
         ids: IdMaps | None = None,
     ) -> None:
@@ -124,7 +119,7 @@ class FileOps:
         )
 
     async def make_directory(
-        self, action: MakeDirectory, layer: NewLayer, ids: IdMaps | None = None
+        self, action: steps.MakeDirectory, layer: NewLayer, ids: IdMaps | None = None
     ) -> None:
         """Create a directory and its missing parents, with mode 0755.
 
@@ -149,7 +144,7 @@ class FileOps:
 
 def _copy(
     trees: Sequence[FileTree],
-    action: CopyFiles,
+    action: steps.CopyFiles,
     layer: NewLayer,
     ids: IdMaps | None,
     runner: ProcessRunner,
@@ -198,22 +193,22 @@ def _list_descriptors(parts: Sequence[jobs.OpenPart]) -> Iterator[int]:
         yield from layers
 
 
-def _get_source_patterns(tree: FileTree, part: CopyPart) -> list[str]:
+def _get_source_patterns(tree: FileTree, part: steps.CopyPart) -> list[str]:
     """Return the patterns to read; names of here-documents and downloads are literal."""
     match part.source:
-        case InlineFiles():
-            return [escape_wildcards(name) for name in part.paths]
-        case RemoteFile() if part.paths == ("/",):
-            return [escape_wildcards(name) for name in os.listdir(tree.root)]
+        case steps.InlineFiles():
+            return [wildcards.escape_wildcards(name) for name in part.paths]
+        case steps.RemoteFile() if part.paths == ("/",):
+            return [wildcards.escape_wildcards(name) for name in os.listdir(tree.root)]
         case _:
             return list(part.paths)
 
 
-def _may_unpack(source: Source, unpack: bool | None) -> bool:
+def _may_unpack(source: steps.Source, unpack: bool | None) -> bool:
     """Return whether to unpack a source's archives. Downloads are unpacked only with `--unpack`."""
-    if isinstance(source, GitFiles):
+    if isinstance(source, steps.GitFiles):
         return False
-    return not isinstance(source, RemoteFile) if unpack is None else unpack
+    return not isinstance(source, steps.RemoteFile) if unpack is None else unpack
 
 
 def _resolve_host_owner(spec: str, lower: int, ids: IdMaps | None) -> tuple[int, int]:

@@ -20,7 +20,6 @@ from engine.builder.fileops.files import FileOps
 from engine.builder.fileops.select_sources import read_small_file
 from engine.builder.fileops.xattrs import remove_xattrs
 from engine.builder.plan.git_url import GitUrl
-from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles, RemoteFile
 from engine.builder.sources.git import GitSource
 from engine.builder.sources.provider import (
     CachedSource,
@@ -30,7 +29,11 @@ from engine.builder.sources.provider import (
 )
 from engine.builder.sources.source_cache import SourceCache, SourceMetadata
 from process.clock import Clock
+from process.lazy_imports import lazy_imports
 from process.tasks import finish_in_thread
+
+with lazy_imports():
+    from engine.builder.plan import steps
 
 if TYPE_CHECKING:
     from engine.builder.sources.http_download import HttpDownloader
@@ -47,14 +50,14 @@ class DiskSourceProvider:
         self._downloader: HttpDownloader | None = None
         self._git = GitSource(self._cache)
 
-    async def write_inline_files(self, source: InlineFiles) -> SourceLease:
+    async def write_inline_files(self, source: steps.InlineFiles) -> SourceLease:
         """Provide here-documents as files."""
         staging = await finish_in_thread(self._write_heredocs, source)
         root = staging / "files"
         return SourceLease(FileTree(root, (root,)), lambda: self._cache.discard_staging(staging))
 
     async def download(
-        self, source: RemoteFile, progress: DownloadProgress, authorization: str = ""
+        self, source: steps.RemoteFile, progress: DownloadProgress, authorization: str = ""
     ) -> SourceLease:
         """Provide a directory with the downloaded file."""
         return await (await self._get_downloader()).acquire(source, progress, authorization)
@@ -83,15 +86,15 @@ class DiskSourceProvider:
         owner: str = "",
     ) -> SourceLease:
         """Provide a build context from an HTTP URL; it is cached by the download's content hash."""
-        part = CopyPart(source=RemoteFile(url))
-        lease = await self.download(RemoteFile(url), progress, authorization)
+        part = steps.CopyPart(source=steps.RemoteFile(url))
+        lease = await self.download(steps.RemoteFile(url), progress, authorization)
         try:
             is_archive = await asyncio.to_thread(_is_archive, lease.tree.root)
             digest = await self._files.digest(lease.tree, part)
             key = f"context {digest} {'' if is_archive else dockerfile} owner={owner}"
             if self._cache.find(key) is None:
                 destination = "/" if is_archive else f"/{dockerfile}"
-                copy = CopyFiles(
+                copy = steps.CopyFiles(
                     parts=(part,), destination=destination, unpack=is_archive, owner=owner
                 )
                 metadata = SourceMetadata(
@@ -123,7 +126,7 @@ class DiskSourceProvider:
         self._cache.close()
 
     async def _copy_into_cache(
-        self, tree: FileTree, copy: CopyFiles, metadata: SourceMetadata
+        self, tree: FileTree, copy: steps.CopyFiles, metadata: SourceMetadata
     ) -> None:
         """Create a cache entry from the result of a copy."""
         staging = await asyncio.to_thread(self._cache.create_staging)
@@ -135,7 +138,7 @@ class DiskSourceProvider:
             self._cache.discard_staging(staging)
             raise
 
-    def _write_heredocs(self, source: InlineFiles) -> Path:
+    def _write_heredocs(self, source: steps.InlineFiles) -> Path:
         for name, _ in source.files:
             if "/" in name or "\0" in name or name in {"", ".", ".."}:
                 raise InvalidArgument(f"invalid here-document name: {name[:200]!r}")

@@ -20,13 +20,16 @@ from engine.builder.client import (
     LocalFilesRequest,
     RegistryCredentials,
 )
-from engine.builder.dockerfile.path_patterns import PathPatterns
 from engine.builder.fileops.xattrs import remove_xattrs
 from engine.builder.plan.options import CONTEXT
 from engine.ports.archiver import Archiver, ExtractRequest, StoppedRootfs
+from process.lazy_imports import lazy_imports
 from process.tasks import finish_in_thread
 from registry.core.auth import registry_domain
 from registry.port import Registry
+
+with lazy_imports():
+    from engine.builder.dockerfile import path_patterns
 
 _CONTEXT_NAMES = frozenset({CONTEXT, "dockerfile"})
 _TRASH = ".trash"
@@ -119,7 +122,7 @@ class UploadedClient:
         exclude = tuple(request.exclude)
         async with self._ignore_lock:
             if self._applied_patterns is None:
-                await finish_in_thread(self._move_ignored, PathPatterns(exclude))
+                await finish_in_thread(self._move_ignored, path_patterns.PathPatterns(exclude))
                 self._applied_patterns = exclude
         assert exclude == self._applied_patterns, "a build has one ignore file"
         yield self._files
@@ -166,7 +169,7 @@ class UploadedClient:
                 ) from error
         return None
 
-    def _move_ignored(self, patterns: PathPatterns) -> None:
+    def _move_ignored(self, patterns: path_patterns.PathPatterns) -> None:
         """Move ignored files out of the context, except those that a `!` pattern re-includes."""
         pending = [""] if patterns else []
         ignored_dirs: list[Path] = []
