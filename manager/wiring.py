@@ -9,8 +9,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-import grpc.aio
-
 from api.access.control import AccessControl
 from api.addresses import local_address
 from api.audit.recorder import DIRECTORY_NAME
@@ -53,9 +51,6 @@ from manager.rpc.logs import LogsService
 from manager.rpc.membership import MembershipService
 from manager.rpc.overlay import OverlayRpcService
 from manager.rpc.raft import RaftService
-from manager.server.listeners import (
-    GrpcServices,
-)
 from manager.server.metrics import collect_gauges
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
@@ -73,6 +68,7 @@ from process.clock import Clock, SystemClock
 from process.lazy_imports import lazy_imports
 from process.malloc import limit_malloc_arenas
 from registry import config_file
+from transport.channel import Channel
 
 if TYPE_CHECKING:
     from manager.unlock.auto_unlock import AutoUnlock, UnlockKeyCipher
@@ -218,7 +214,7 @@ def _wire(
     access: ManagerAccess,
     auto_unlock: AutoUnlock | None,
 ) -> ManagerComponents:
-    def open_channel(address: str) -> grpc.aio.Channel:
+    def open_channel(address: str) -> Channel:
         is_self = address == options.advertise
         return tls.open_channel(local_address(options.listen) if is_self else address)
 
@@ -373,29 +369,35 @@ def _create_grpc_services(
     app: ManagerHttpApi,
     tunnels: Tunnels,
     clock: Clock,
-) -> GrpcServices:
-    return GrpcServices(
-        raft=RaftService(consensus.inbound),
-        membership=MembershipService(consensus.membership, lambda: env.store.view().schema),
-        control=ManagerControlService(partial(serve_forwarded, app), status.local_status),
-        dispatcher=DispatcherService(
+) -> dict[str, object]:
+    return {
+        "skep.v1.Raft": RaftService(consensus.inbound),
+        "skep.v1.Membership": MembershipService(
+            consensus.membership, lambda: env.store.view().schema
+        ),
+        "skep.v1.Control": ManagerControlService(
+            partial(serve_forwarded, app), status.local_status
+        ),
+        "skep.v1.Dispatcher": DispatcherService(
             leader.create_getter(lambda term: term.sessions),
             leader.create_getter(lambda term: term.dispatch),
             status.leader,
         ),
-        overlays=OverlayRpcService(
+        "skep.v1.Overlay": OverlayRpcService(
             leader.create_getter(lambda term: term.overlays),
             leader.create_getter(lambda term: term.network_keys),
             leader.create_getter(lambda term: term.monitor.reports),
             store,
             clock,
         ),
-        tunnels=TunnelService(tunnels, leader.create_getter(lambda term: term.node_broker)),
-        ca=CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
-        access=AccessService(leader.create_getter(lambda term: term.access_feed)),
-        identity=IdentityService(store, consensus.read_barrier),
-        logs=LogsService(
+        "skep.v1.Tunnel": TunnelService(
+            tunnels, leader.create_getter(lambda term: term.node_broker)
+        ),
+        "skep.v1.CA": CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
+        "skep.v1.Access": AccessService(leader.create_getter(lambda term: term.access_feed)),
+        "skep.v1.Identity": IdentityService(store, consensus.read_barrier),
+        "skep.v1.Logs": LogsService(
             leader.create_getter(lambda term: term.log_broker),
             leader.create_getter(lambda term: term.node_broker),
         ),
-    )
+    }

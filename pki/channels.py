@@ -1,47 +1,29 @@
-"""gRPC channels to managers, with mutual TLS that trusts only the cluster's root CA."""
+"""An agent's grpcio channels to managers, with mutual TLS that trusts only the cluster's root."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-
-import grpc
-import grpc.aio
+from typing import TYPE_CHECKING
 
 from pki.certificates import MANAGER_NAME
+from transport.core.messages import MESSAGE_LIMIT_BYTES
 
-MESSAGE_LIMIT_BYTES = 4 << 20  # larger data is split
-# HTTP/2 keepalive pings detect dead peers. gRPC answers them in C, even while Python is busy.
-# Managers ping once a second, gRPC's maximum rate, with a short timeout: a node wrongly considered
-# dead still has a grace period to reconnect, whereas slow detection delays the rescheduling of a
-# dead node's tasks.
-_SERVER_PING_MS = 1_000
-_SERVER_PING_TIMEOUT_MS = 1_200
-_CLIENT_PING_MS = 2_000
-_CLIENT_PING_TIMEOUT_MS = 2_000
+if TYPE_CHECKING:
+    import grpc.aio
 
-_COMMON_OPTIONS: tuple[tuple[str, int], ...] = (
+# Longer than the default heartbeat period, so that a working session needs no pings.
+PING_INTERVAL_S = 6
+
+_CLIENT_OPTIONS = (
     ("grpc.max_send_message_length", MESSAGE_LIMIT_BYTES),
     ("grpc.max_receive_message_length", MESSAGE_LIMIT_BYTES),
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.max_pings_without_data", 0),
-)
-SERVER_OPTIONS = (
-    *_COMMON_OPTIONS,
-    ("grpc.keepalive_timeout_ms", _SERVER_PING_TIMEOUT_MS),
-    # Without this option, gRPC waits for a minute regardless of keepalive_timeout_ms.
-    ("grpc.http2.ping_timeout_ms", _SERVER_PING_TIMEOUT_MS),
-    ("grpc.keepalive_time_ms", _SERVER_PING_MS),
-    ("grpc.http2.min_ping_interval_without_data_ms", _CLIENT_PING_MS // 2),
-    # Leave grpc.tsi.max_frame_size alone. With 4 KiB, which saves memory, gRPC 1.85 breaks a busy
-    # connection about once per gigabyte that the manager sends (TSI_DATA_CORRUPTED).
-    ("grpc.so_reuseport", 0),  # a second manager on the port must fail, not share it
-)
-"""Options for all of the managers' servers; they allow the clients' pings."""
-_CLIENT_OPTIONS = (
-    *_COMMON_OPTIONS,
-    ("grpc.keepalive_timeout_ms", _CLIENT_PING_TIMEOUT_MS),
-    ("grpc.http2.ping_timeout_ms", _CLIENT_PING_TIMEOUT_MS),
-    ("grpc.keepalive_time_ms", _CLIENT_PING_MS),
+    ("grpc.keepalive_time_ms", PING_INTERVAL_S * 1000),
+    # gRPC uses this as TCP_USER_TIMEOUT, which finds a dead host: its kernel acknowledges nothing.
+    ("grpc.keepalive_timeout_ms", 2_000),
+    # A manager answers pings on its event loop, and is late when it is busy.
+    ("grpc.http2.ping_timeout_ms", 60_000),
     ("grpc.enable_http_proxy", 0),
     ("grpc.initial_reconnect_backoff_ms", 100),
     # Also the minimum connect timeout. A manager needs seconds for the handshakes of a thousand new
@@ -71,6 +53,8 @@ def open_channel(address: str, credentials: Credentials) -> grpc.aio.Channel:
     The peer must be a manager of this cluster: its certificate must chain to a trusted root and
     contain `MANAGER_NAME`, regardless of the address. New credentials require a new channel.
     """
+    import grpc.aio  # noqa: PLC0415 - managers do not load grpcio
+
     channel_credentials = grpc.ssl_channel_credentials(
         credentials.roots, credentials.key, credentials.chain
     )

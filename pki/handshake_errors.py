@@ -13,7 +13,7 @@ from api.errors import SkepError
 from pki.certificates import MANAGER_NAME
 from pki.channels import Credentials
 from pki.errors import BadCertificate
-from pki.ssl_context import load_credentials
+from pki.ssl_context import build_client_context
 
 
 class CertificateRejected(BadCertificate):
@@ -40,11 +40,7 @@ async def diagnose_handshake(
     address: str, credentials: Credentials, timeout_s: float = 3
 ) -> SkepError | None:
     """Return why a connection fails; None if certificates are not the reason."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.load_verify_locations(cadata=credentials.roots.decode())
-    context.set_alpn_protocols(["h2"])
-    load_credentials(context, credentials)
+    context = build_client_context(credentials)
     try:
         async with asyncio.timeout(timeout_s):
             return await asyncio.to_thread(_try_handshake, address, context, timeout_s)

@@ -2,31 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-
-import grpc.aio
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from typing import TypeVar
 
 from api.errors import Unauthenticated, Unavailable
-from pki.channels import open_channel
+from pki.channels import Credentials
 from pki.join import derive_join_credentials
 from pki.root import fetch_root
 from pki.tokens import JoinToken
-from protos.errors import translate_rpc_errors
+
+ChannelT = TypeVar("ChannelT")
 
 
 @asynccontextmanager
-async def open_join_channel(address: str, token: JoinToken) -> AsyncIterator[grpc.aio.Channel]:
+async def open_join_channel(
+    address: str,
+    token: JoinToken,
+    open_channel: Callable[[str, Credentials], AbstractAsyncContextManager[ChannelT]],
+) -> AsyncIterator[ChannelT]:
     """Open a channel to the manager at host:port, trusting only the root that the token pins.
 
-    Errors:  the errors of `fetch_root`; InvalidJoinToken if the token is rotated during the block;
-             a SkepError if an RPC in the block fails.
+    Errors:  the errors of `fetch_root`; InvalidJoinToken if the token is rotated during the block.
     """
     root = await fetch_root(address, token)
     try:
         async with open_channel(address, derive_join_credentials(token, root)) as channel:
-            with translate_rpc_errors():
-                yield channel
+            yield channel
     except (Unavailable, Unauthenticated):
         # gRPC reports a token that was just rotated as a closed socket or an unknown certificate.
         # Fetching the root again raises the more specific InvalidJoinToken in that case.

@@ -10,7 +10,6 @@ import asyncio
 import os
 import ssl
 from datetime import UTC, datetime
-from typing import Any
 
 from cryptography import x509
 
@@ -19,10 +18,8 @@ from pki.certificates import to_der, to_pem
 from pki.channels import Credentials
 from pki.errors import BadCertificate, ManagerUnreachable
 from pki.join import derive_join_credentials
-from pki.ssl_context import load_credentials
+from pki.ssl_context import get_peer_chain, load_credentials
 from pki.tokens import JoinToken, root_digest
-
-_ENCODING_DER = 2  # the value of `_ssl.ENCODING_DER`
 
 
 async def fetch_root(address: str, token: JoinToken, timeout_s: float = 10) -> bytes:
@@ -49,7 +46,7 @@ async def _fetch(address: str, token: JoinToken) -> bytes:
     context = _create_unverified_context(derive_join_credentials(token, b""))
     reader, writer = await asyncio.open_connection(host.strip("[]"), int(port), ssl=context)
     try:
-        root = _get_pinned_root(_get_peer_chain(writer), token)
+        root = _get_pinned_root(get_peer_chain(writer.get_extra_info("ssl_object")), token)
         try:
             first_byte = await reader.read(1)
         except (ssl.SSLError, ConnectionError):
@@ -83,17 +80,6 @@ def _create_unverified_context(credentials: Credentials) -> ssl.SSLContext:
     context.set_alpn_protocols(["h2"])
     load_credentials(context, credentials)
     return context
-
-
-def _get_peer_chain(writer: asyncio.StreamWriter) -> list[x509.Certificate]:
-    """Return the unverified certificate chain that the peer sent."""
-    ssl_object: Any = writer.get_extra_info("ssl_object")
-    if hasattr(ssl_object, "get_unverified_chain"):  # public from Python 3.13 on
-        encoded = ssl_object.get_unverified_chain()
-    else:
-        chain = ssl_object._sslobj.get_unverified_chain()  # noqa: SLF001 - Python 3.11 and 3.12
-        encoded = [certificate.public_bytes(_ENCODING_DER) for certificate in chain or ()]
-    return [x509.load_der_x509_certificate(der) for der in encoded]
 
 
 def _get_pinned_root(chain: list[x509.Certificate], token: JoinToken) -> x509.Certificate:

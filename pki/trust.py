@@ -13,8 +13,6 @@ from pki.certificates import (
     Identity,
     find_issuer,
     is_ca,
-    load_certificate,
-    load_chain,
     parse_identity,
     to_pem,
 )
@@ -77,11 +75,15 @@ class AuthenticatedPeer:
         return now > self.expires
 
 
-def authenticate_peer(pem: bytes, chain_pem: bytes, trust_store: TrustStore) -> AuthenticatedPeer:
-    """Return the peer with this certificate (PEM) and chain, which may be b"".
+def authenticate_peer(
+    chain: Sequence[x509.Certificate], trust_store: TrustStore
+) -> AuthenticatedPeer:
+    """Return the peer with this chain, which starts with its own certificate.
 
     Errors:  BadCertificate for a peer outside this cluster.
     """
-    certificate = load_certificate(pem)
-    identity = trust_store.identify(certificate, load_chain(chain_pem) if chain_pem else ())
+    if not chain:
+        raise BadCertificate("the connection shows no certificate")
+    certificate = chain[0]
+    identity = trust_store.identify(certificate, chain)
     return AuthenticatedPeer(identity, certificate.not_valid_after_utc.astimezone(UTC))

@@ -7,12 +7,9 @@ its base classes, most derived first. The caller raises the first class that its
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import cast
-
-import grpc
-import grpc.aio
 
 from api.errors import (
     Conflict,
@@ -31,51 +28,52 @@ from api.errors import (
 _METADATA_KEY = "skep-error"
 _RETRY_AFTER_KEY = "skep-retry-after"
 _MESSAGE_LIMIT_CHARS = 2_000  # a status travels in a header of at most 8 KiB
-_ERROR_CLASS_BY_CODE: dict[grpc.StatusCode, type[SkepError]] = {
-    grpc.StatusCode.INVALID_ARGUMENT: InvalidArgument,
-    grpc.StatusCode.OUT_OF_RANGE: InvalidArgument,
-    grpc.StatusCode.FAILED_PRECONDITION: Conflict,
-    grpc.StatusCode.ABORTED: Conflict,
-    grpc.StatusCode.ALREADY_EXISTS: Conflict,
-    grpc.StatusCode.UNAUTHENTICATED: Unauthenticated,
-    grpc.StatusCode.PERMISSION_DENIED: Forbidden,
-    grpc.StatusCode.NOT_FOUND: NotFound,
-    grpc.StatusCode.DEADLINE_EXCEEDED: Expired,
-    grpc.StatusCode.UNIMPLEMENTED: Unsupported,
-    grpc.StatusCode.UNAVAILABLE: Unavailable,
-    grpc.StatusCode.RESOURCE_EXHAUSTED: InvalidArgument,
+_ERROR_CLASS_BY_CODE: dict[str, type[SkepError]] = {
+    "INVALID_ARGUMENT": InvalidArgument,
+    "OUT_OF_RANGE": InvalidArgument,
+    "FAILED_PRECONDITION": Conflict,
+    "ABORTED": Conflict,
+    "ALREADY_EXISTS": Conflict,
+    "UNAUTHENTICATED": Unauthenticated,
+    "PERMISSION_DENIED": Forbidden,
+    "NOT_FOUND": NotFound,
+    "DEADLINE_EXCEEDED": Expired,
+    "UNIMPLEMENTED": Unsupported,
+    "UNAVAILABLE": Unavailable,
+    "RESOURCE_EXHAUSTED": InvalidArgument,
 }
 
 
 @contextmanager
 def translate_rpc_errors() -> Iterator[None]:
-    """Convert errors of gRPC calls in the block to the SkepErrors that the manager raised.
+    """Convert errors of grpcio's calls in the block to the SkepErrors that the manager raised.
 
     Other errors are converted by their code: Unavailable without a connection, Expired after the
     caller's timeout. Cancellation is not converted.
     """
+    import grpc.aio  # noqa: PLC0415 - managers do not load grpcio
+
     try:
         yield
     except grpc.aio.AioRpcError as cause:
-        raise from_status(cause) from cause
+        # The stubs declare a tuple; the library returns its Metadata, which is a mapping.
+        metadata = cast("Mapping[str, str] | None", cause.trailing_metadata())
+        raise from_status(cause.code().name, cause.details() or "", metadata or {}) from cause
 
 
-def from_status(error: grpc.aio.AioRpcError) -> SkepError:
-    """Return the SkepError of a failed call."""
-    # The stubs declare a tuple; the library returns its Metadata, which is a mapping.
-    metadata = cast("grpc.aio.Metadata | None", error.trailing_metadata())
-    names = str(metadata.get(_METADATA_KEY, "")) if metadata else ""
-    message = error.details() or error.code().name.lower().replace("_", " ")
-    failure = _recreate_error(_find_error_class(names, error.code()), message)
+def from_status(code: str, details: str, metadata: Mapping[str, str]) -> SkepError:
+    """Return the SkepError of a failed call; `code` is a name such as NOT_FOUND."""
+    names = metadata.get(_METADATA_KEY, "")
+    message = details or code.lower().replace("_", " ")
+    failure = _recreate_error(_find_error_class(names, code), message)
     if metadata and isinstance(failure, Overloaded):
         failure.retry_after_s = int(metadata.get(_RETRY_AFTER_KEY, "1"))
     return failure
 
 
-def to_status_code(error: SkepError) -> grpc.StatusCode:
-    """Return the gRPC status code for the error."""
-    code = grpc.StatusCode.__members__[error.grpc]
-    return grpc.StatusCode.INTERNAL if code is grpc.StatusCode.OK else code
+def to_status_code(error: SkepError) -> str:
+    """Return the name of the gRPC status code for the error."""
+    return "INTERNAL" if error.grpc == "OK" else error.grpc
 
 
 def to_status_details(error: SkepError) -> str:
@@ -96,7 +94,7 @@ def to_trailing_metadata(error: SkepError) -> tuple[tuple[str, str], ...]:
     return (names,)
 
 
-def _find_error_class(names: str, code: grpc.StatusCode) -> type[SkepError]:
+def _find_error_class(names: str, code: str) -> type[SkepError]:
     if names:
         by_name = {error_class.__name__: error_class for error_class in _iter_subclasses(SkepError)}
         for name in names.split(","):

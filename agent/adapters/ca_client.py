@@ -25,7 +25,7 @@ class GrpcCaClient:
         message = IssueNodeCertificateRequest(
             signing_request=csr, token=token.text(), availability=availability
         )
-        async with open_join_channel(address, token) as channel:
+        async with open_join_channel(address, token, open_channel) as channel:
             return await _issue(channel, message)
 
     async def renew(

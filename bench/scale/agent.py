@@ -1,7 +1,8 @@
 """A simulated agent: a real certificate, the real session and all of its streams, but no engine.
 
 Thousands share the machine with the managers under test, so they decode only a task's ID and
-desired state, and report each task once, when it runs or has stopped.
+desired state, and report each task once, when it runs or has stopped. For the same reason they use
+the managers' gRPC client instead of grpcio.
 """
 
 from __future__ import annotations
@@ -12,7 +13,6 @@ from collections.abc import Coroutine
 from dataclasses import dataclass
 from typing import Any
 
-import grpc.aio
 import msgspec
 
 from agent.adapters.dispatcher_client import GrpcDispatchers
@@ -25,13 +25,15 @@ from api.types.nodes import EngineDescription, NodeDescription, Platform
 from api.types.resources import ResourceObject
 from api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from api.wire_version import version_plugins
-from pki.channels import Credentials, open_channel
+from pki.certificates import MANAGER_NAME
+from pki.channels import PING_INTERVAL_S, Credentials
+from pki.ssl_context import build_client_context
 from process.clock import SystemClock
-from protos.errors import translate_rpc_errors
 from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
 from protos.skep.v1.overlay_pb2 import OverlayRequest
 from protos.skep.v1.overlay_pb2_grpc import OverlayStub
+from transport.channel import Channel
 
 _CONTAINER_START_S = 0.1
 _SAMPLE = wire.UsageSample(
@@ -82,6 +84,7 @@ class SimulatedAgent:
         self._number = number
         self._peers = ManagerPeers().with_address("", address)
         self._credentials = credentials
+        self._tls_context = build_client_context(credentials)
         self._shared = shared
         self._running: set[str] = set()
         # Whether each task with an unreported change should run.
@@ -105,8 +108,8 @@ class SimulatedAgent:
         )
         await ManagerSession(env, self._peers).run()
 
-    def _open_channel(self, address: str, credentials: Credentials) -> grpc.aio.Channel:
-        self._channel = open_channel(address, credentials)
+    def _open_channel(self, address: str, _credentials: Credentials) -> Channel:
+        self._channel = Channel(address, self._tls_context, MANAGER_NAME, PING_INTERVAL_S)
         self._dispatcher = DispatcherStub(self._channel)
         return self._channel
 
@@ -145,19 +148,17 @@ class SimulatedAgent:
     ) -> float:
         usage = self._usage if self._shared.sends_samples else None
         request = wire.HeartbeatRequest(session_id=session_id, usage=usage)
-        with translate_rpc_errors():
-            response = await self._dispatcher.Heartbeat(request, timeout=timeout_s)
+        response = await self._dispatcher.Heartbeat(request, timeout=timeout_s)
         return response.period_ms / 1000
 
     async def _watch_assignments(self, session_id: str) -> None:
         counts, is_counted = self._shared.counts, False
         call = self._dispatcher.Assignments(wire.AssignmentsRequest(session_id=session_id))
         try:
-            with translate_rpc_errors():
-                async for message in call:
-                    self._apply_assignments(message)
-                    counts.sessions += not is_counted
-                    is_counted = True
+            async for message in call:
+                self._apply_assignments(message)
+                counts.sessions += not is_counted
+                is_counted = True
         finally:
             counts.sessions -= is_counted
             counts.sessions_lost += is_counted
@@ -187,8 +188,7 @@ class SimulatedAgent:
                 status = request.updates.add(task_id=task_id).status
                 status.version = 1
                 status.msgpack = _encode_running(task_id) if should_run else _STOPPED
-            with translate_rpc_errors():
-                await self._dispatcher.UpdateTaskStatus(request)
+            await self._dispatcher.UpdateTaskStatus(request)
             self._record_reports(reports)
 
     def _record_reports(self, reports: dict[str, bool]) -> None:
@@ -217,15 +217,14 @@ class SimulatedAgent:
         call = OverlayStub(self._channel).Watch(request)
         is_first = True
         try:
-            with translate_rpc_errors():
-                async for message in call:
-                    if message.has_more:
-                        continue
-                    await client.confirm_overlays(session_id, message.sequence)
-                    if is_first:
-                        await client.keep_attachments(session_id, ())
-                        await client.report_gateway(session_id, GatewayReport())
-                    is_first = False
+            async for message in call:
+                if message.has_more:
+                    continue
+                await client.confirm_overlays(session_id, message.sequence)
+                if is_first:
+                    await client.keep_attachments(session_id, ())
+                    await client.report_gateway(session_id, GatewayReport())
+                is_first = False
         finally:
             call.cancel()
         raise SessionClosed

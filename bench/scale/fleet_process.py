@@ -22,6 +22,7 @@ from pki.certificates import new_csr
 from pki.channels import Credentials
 from pki.join_channel import open_join_channel
 from pki.keys import key_to_pem, new_key
+from pki.manager_channel import open_manager_channel
 from pki.tokens import parse_join_token
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
@@ -33,7 +34,7 @@ _PRINT_INTERVAL_S = 0.02
 async def join_nodes(address: str, token: str, count: int) -> list[Credentials]:
     """Join `count` nodes, and return their credentials."""
     slots = asyncio.Semaphore(_MAX_CONCURRENT_JOINS)
-    async with open_join_channel(address, parse_join_token(token)) as channel:
+    async with open_join_channel(address, parse_join_token(token), open_manager_channel) as channel:
 
         async def join_node() -> Credentials:
             async with slots:

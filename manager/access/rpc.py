@@ -4,30 +4,27 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import aclosing
-from typing import Any, Final
-
-import grpc.aio
+from typing import Final
 
 from api.access.documents import AccessUpdate
 from manager.access.feed import AccessFeed
 from manager.ports.outcomes import NotLeader
 from manager.rpc.auth import caller
 from protos.skep.v1 import access_pb2 as wire
-from protos.skep.v1.access_pb2_grpc import AccessServicer
+from transport.server import ServerCall
 
-Context = grpc.aio.ServicerContext[Any, Any]
 # With the largest policy on top, a message stays below gRPC's limit of 4 MiB.
 _MESSAGE_BYTES: Final = 1 << 20
 
 
-class AccessService(AccessServicer):
+class AccessService:
     """Serves only on the leader; `get_feed` returns None on a follower."""
 
     def __init__(self, get_feed: Callable[[], AccessFeed | None]) -> None:
         self._get_feed = get_feed
 
     async def Watch(
-        self, request: wire.AccessWatchRequest, context: Context
+        self, request: wire.AccessWatchRequest, context: ServerCall
     ) -> AsyncIterator[wire.AccessMessage]:
         """Send the caller's node all documents, then changes. Errors: NoSession, NotLeader."""
         updates = self._require_feed().watch(caller().node_id, request.session_id)
@@ -37,7 +34,7 @@ class AccessService(AccessServicer):
                     yield message
 
     async def Confirm(
-        self, request: wire.AccessConfirmRequest, context: Context
+        self, request: wire.AccessConfirmRequest, context: ServerCall
     ) -> wire.AccessConfirmResponse:
         """Record that the caller's node enforces its updates. Errors: NoSession, NotLeader."""
         self._require_feed().confirm(caller().node_id, request.session_id, request.sequence)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pki.channels import Credentials, open_channel
-from protos.errors import translate_rpc_errors
+from pki.channels import Credentials
+from pki.manager_channel import open_manager_channel
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
-from protos.skep.v1.ca_pb2_grpc import CAStub
+from transport.channel import Stub
 
 _TIMEOUT_S = 12.0  # shorter than the requesting node's timeout, so that it gets our error
 
@@ -22,9 +22,8 @@ class GrpcLeaderCA:
         self, address: str, request: IssueNodeCertificateRequest
     ) -> IssueNodeCertificateResponse:
         """Forward the request to the leader at `address`; return its response."""
-        async with open_channel(address, self._credentials()) as channel:
-            with translate_rpc_errors():
-                response: IssueNodeCertificateResponse = await CAStub(channel).IssueNodeCertificate(
-                    request, timeout=_TIMEOUT_S
-                )
+        async with open_manager_channel(address, self._credentials()) as channel:
+            response: IssueNodeCertificateResponse = await Stub(
+                channel, "skep.v1.CA"
+            ).IssueNodeCertificate(request, timeout=_TIMEOUT_S)
         return response

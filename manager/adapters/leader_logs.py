@@ -6,8 +6,6 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 from contextlib import aclosing
 
-import grpc.aio
-
 from api.errors import Unavailable
 from api.frames import Stream, pack_frame
 from api.swarm_errors import NoLeader
@@ -16,10 +14,9 @@ from manager.core.logs.selection import LogSelector
 from manager.loops.log_broker import LogBroker
 from manager.loops.log_subscription import LogChunk
 from process.backoff import Backoff
-from protos.errors import translate_rpc_errors
 from protos.log_options import positions_from_wire, positions_to_wire, to_wire
 from protos.skep.v1.logs_pb2 import LogsRequest
-from protos.skep.v1.logs_pb2_grpc import LogsStub
+from transport.channel import Channel, Stub
 
 # How long a reader in follow mode waits for a new leader.
 _LEADER_TIMEOUT_S = 20.0
@@ -38,7 +35,7 @@ class LeaderLogs:
         self,
         broker: Callable[[], LogBroker | None],
         leader_address: Callable[[], str | None],
-        open_channel: Callable[[str], grpc.aio.Channel],
+        open_channel: Callable[[str], Channel],
     ) -> None:
         self._broker = broker
         self._leader_address = leader_address
@@ -95,6 +92,5 @@ class LeaderLogs:
             positions=positions_to_wire(positions),
         )
         async with self._open_channel(address) as channel:
-            with translate_rpc_errors():
-                async for message in LogsStub(channel).Read(request):
-                    yield LogChunk(message.data, positions_from_wire(message.positions))
+            async for message in Stub(channel, "skep.v1.Logs").Read(request):
+                yield LogChunk(message.data, positions_from_wire(message.positions))

@@ -7,9 +7,8 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
-import grpc.aio
-
 from api.access.principal import encode_principal
+from api.errors import SkepError
 from api.http.principals import build_author_header
 from manager.core.member import RaftMember
 from manager.core.store.state import FIRST_SCHEMA
@@ -17,20 +16,15 @@ from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.ports.manager_status import RaftMemberStatus
 from manager.ports.outcomes import NotDone, OutcomeUnknown, Unreachable
 from manager.rpc.membership import from_wire
-from protos.errors import from_status
 from protos.skep.v1.control_pb2 import Header, HttpRequest, StatusRequest, StatusResponse
-from protos.skep.v1.control_pb2_grpc import ControlStub
 from protos.skep.v1.membership_pb2 import ListRequest
-from protos.skep.v1.membership_pb2_grpc import MembershipStub
+from transport.channel import Channel, NotConnected, Stub
 
 # A leader that takes longer than this to accept a connection will soon lose leadership anyway.
 _CONNECT_TIMEOUT_S = 2.0
 _STATUS_TIMEOUT_S = 2.0
 
-# gRPC's error text for a call that was never sent, because there was no connection.
-_CONNECT_FAILED_TEXT = "failed to connect to all addresses"
-
-OpenChannel = Callable[[str], grpc.aio.Channel]
+OpenChannel = Callable[[str], Channel]
 
 
 class ManagerClient:
@@ -45,7 +39,7 @@ class ManagerClient:
         async with self._acquire(address) as channel:
             try:
                 async with asyncio.timeout(_CONNECT_TIMEOUT_S):
-                    await channel.channel_ready()
+                    await channel.connect(wait_for_ready=True)
             except TimeoutError as error:
                 raise Unreachable(address) from error
 
@@ -57,9 +51,9 @@ class ManagerClient:
         """
         async with self._acquire(address) as channel:
             try:
-                response = await ControlStub(channel).Forward(_to_wire(request))
-            except grpc.aio.AioRpcError as error:
-                raise _classify_error(address, error) from error
+                response = await Stub(channel, "skep.v1.Control").Forward(_to_wire(request))
+            except SkepError as error:
+                raise _classify_error(address, error) from None
         headers = tuple(
             (header.name.encode(), header.value.encode()) for header in response.headers
         )
@@ -69,10 +63,10 @@ class ManagerClient:
         """Return the Raft status of the manager at `address`. Errors: Unreachable."""
         async with self._acquire(address) as channel:
             try:
-                response: StatusResponse = await ControlStub(channel).Status(
+                response: StatusResponse = await Stub(channel, "skep.v1.Control").Status(
                     StatusRequest(), timeout=timeout_s, wait_for_ready=True
                 )
-            except grpc.aio.AioRpcError as error:
+            except SkepError as error:
                 raise Unreachable(address) from error
         return RaftMemberStatus(
             node_id=response.node_id,
@@ -92,10 +86,10 @@ class ManagerClient:
         """Return the Raft member list of the manager at `address`. Errors: Unreachable."""
         async with self._acquire(address) as channel:
             try:
-                response = await MembershipStub(channel).List(
+                response = await Stub(channel, "skep.v1.Membership").List(
                     ListRequest(), timeout=_STATUS_TIMEOUT_S
                 )
-            except grpc.aio.AioRpcError as error:
+            except SkepError as error:
                 raise Unreachable(address) from error
         return [from_wire(member) for member in response.members]
 
@@ -110,16 +104,8 @@ class ManagerClient:
             await shared.close_if_idle()
 
     @asynccontextmanager
-    async def _acquire(self, address: str) -> AsyncIterator[grpc.aio.Channel]:
+    async def _acquire(self, address: str) -> AsyncIterator[Channel]:
         shared = self._channels.get(address)
-        if (
-            shared
-            and not shared.active_calls
-            and shared.channel.get_state() is grpc.ChannelConnectivity.IDLE
-        ):
-            # The channel lost its connection, and would reconnect with a stale DNS result.
-            await self._channels.pop(address).channel.close(None)
-            shared = self._channels.get(address)
         if shared is None:
             shared = self._channels[address] = _SharedChannel(self._open_channel(address))
         shared.active_calls += 1
@@ -134,21 +120,20 @@ class ManagerClient:
 class _SharedChannel:
     """A reference-counted channel. A retired channel is closed when its last call finishes."""
 
-    channel: grpc.aio.Channel
+    channel: Channel
     active_calls: int = 0
     is_retired: bool = False
 
     async def close_if_idle(self) -> None:
         if self.is_retired and not self.active_calls:
-            await self.channel.close(None)
+            await self.channel.close()
 
 
-def _classify_error(address: str, error: grpc.aio.AioRpcError) -> NotDone | OutcomeUnknown:
+def _classify_error(address: str, error: SkepError) -> NotDone | OutcomeUnknown:
     """Map a failed call to NotDone if it had no effect, otherwise to OutcomeUnknown."""
-    failure = from_status(error)
-    if isinstance(failure, NotDone):
-        return failure
-    if _CONNECT_FAILED_TEXT in (error.details() or ""):
+    if isinstance(error, NotDone):
+        return error
+    if isinstance(error, NotConnected):
         return Unreachable(address)
     return OutcomeUnknown()
 

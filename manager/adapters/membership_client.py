@@ -5,18 +5,15 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 
-import grpc.aio
-
 from manager.core.store.migrate import SCHEMA
 from manager.ports.members import RaftMember
 from manager.rpc.membership import from_wire
-from protos.errors import translate_rpc_errors
 from protos.skep.v1.membership_pb2 import JoinRequest, LeaveRequest, ListRequest
-from protos.skep.v1.membership_pb2_grpc import MembershipStub
+from transport.channel import Channel, Stub
 
 _TIMEOUT_S = 10.0
 
-OpenChannel = Callable[[str], grpc.aio.Channel]
+OpenChannel = Callable[[str], Channel]
 
 
 class MembershipClient:
@@ -47,7 +44,6 @@ class MembershipClient:
             await stub.Leave(LeaveRequest(raft_id=raft_id), timeout=_TIMEOUT_S)
 
     @asynccontextmanager
-    async def _connect(self, address: str) -> AsyncIterator[MembershipStub]:
+    async def _connect(self, address: str) -> AsyncIterator[Stub]:
         async with self._open_channel(address) as channel:
-            with translate_rpc_errors():
-                yield MembershipStub(channel)
+            yield Stub(channel, "skep.v1.Membership")

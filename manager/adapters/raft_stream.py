@@ -4,16 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from typing import Any, NoReturn, TypeVar
-
-import grpc.aio
+from typing import NoReturn
 
 from manager.core.raft.messages import Message
 from manager.rpc.raft_wire import size_of, to_wire
 from protos.skep.v1.raft_pb2 import Greeting, StepRequest
-from protos.skep.v1.raft_pb2_grpc import RaftStub
-
-Request = TypeVar("Request")
+from transport.channel import ClientCall, Stub
 
 _MAX_QUEUE_BYTES = 16 << 20
 _MAX_QUEUE_MESSAGES = 4096
@@ -76,10 +72,10 @@ class Outbox:
         self._changed.clear()
 
 
-async def stream_messages(outbox: Outbox, stub: RaftStub, greeting: Greeting) -> NoReturn:
+async def stream_messages(outbox: Outbox, stub: Stub, greeting: Greeting) -> NoReturn:
     """Send a greeting with this member's address, then queued messages until the stream ends.
 
-    Errors:  AioRpcError with the stream's status, StreamEnded, TimeoutError. Messages already taken
+    Errors:  the stream's SkepError, StreamEnded, TimeoutError. Messages already taken
              from the queue are lost.
     """
     address = outbox.address
@@ -101,17 +97,12 @@ async def stream_messages(outbox: Outbox, stub: RaftStub, greeting: Greeting) ->
         call.cancel()
 
 
-async def write_request(
-    call: grpc.aio.StreamUnaryCall[Request, Any], request: Request, timeout_s: float
-) -> None:
+async def write_request(call: ClientCall, request: object, timeout_s: float) -> None:
     """Write one request to a stream.
 
-    Errors:  AioRpcError with the stream's final status if it has failed (instead of gRPC's generic
-             write error); StreamEnded if it was closed normally; TimeoutError.
+    Errors:  the stream's SkepError; StreamEnded if it was closed normally; TimeoutError.
     """
     async with asyncio.timeout(timeout_s):
-        try:
-            await call.write(request)
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError) as error:
-            await call
-            raise StreamEnded("the peer closed the stream") from error
+        await call.write(request)
+    if call.done():
+        raise StreamEnded("the peer closed the stream")

@@ -7,21 +7,20 @@ import random
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
 
-import grpc.aio
 import structlog
 
+from api.errors import SkepError
 from manager.adapters.raft_stream import Outbox, StreamEnded, stream_messages, write_request
 from manager.core.raft.messages import Message
 from manager.ports.transport import MemberRemoved, SnapshotNotSent, TransportEvents
 from manager.rpc.raft_wire import to_wire
 from process.backoff import Backoff
-from protos.errors import from_status
 from protos.skep.v1.raft_pb2 import Greeting, SnapshotChunk
-from protos.skep.v1.raft_pb2_grpc import RaftStub
+from transport.channel import Channel, Stub
 
 log = structlog.get_logger(__name__)
 
-OpenChannel = Callable[[str], grpc.aio.Channel]
+OpenChannel = Callable[[str], Channel]
 
 _BACKOFF = Backoff(initial_s=0.05, max_s=1.0)
 _STABLE_AFTER_S = 2.0
@@ -74,13 +73,13 @@ class GrpcRaftTransport:
             raise SnapshotNotSent(f"raft member {message.to} has no address")
         channel = self._open_channel(outbox.address)
         try:
-            await self._stream_snapshot(RaftStub(channel), message, chunks)
-        except grpc.aio.AioRpcError as error:
-            raise SnapshotNotSent(from_status(error).message) from error
+            await self._stream_snapshot(Stub(channel, "skep.v1.Raft"), message, chunks)
+        except SkepError as error:
+            raise SnapshotNotSent(error.message) from error
         except (TimeoutError, StreamEnded) as error:
             raise SnapshotNotSent(f"raft member {message.to} takes too long") from error
         finally:
-            await channel.close(None)
+            await channel.close()
 
     async def run(self, events: TransportEvents) -> None:
         """Send messages until cancelled."""
@@ -114,32 +113,31 @@ class GrpcRaftTransport:
             started_s = time.monotonic()
             try:
                 await stream_messages(
-                    outbox, RaftStub(channel), self._build_greeting(outbox.raft_id)
+                    outbox, Stub(channel, "skep.v1.Raft"), self._build_greeting(outbox.raft_id)
                 )
-            except (grpc.aio.AioRpcError, StreamEnded, TimeoutError) as error:
+            except (SkepError, StreamEnded, TimeoutError) as error:
                 # A stream that ends immediately may have been refused, so it counts as a failure.
                 was_stable = time.monotonic() - started_s > _STABLE_AFTER_S
                 has_greeted = has_greeted or was_stable
                 failures = 1 if was_stable else failures + 1
                 self._on_stream_lost(outbox, address, error, failures)
             finally:
-                await channel.close(None)
+                await channel.close()
             await asyncio.sleep(_BACKOFF.delay_s(failures, random.random()))  # noqa: S311 - only jitter
 
     def _on_stream_lost(
         self, outbox: Outbox, address: str, error: Exception, failures: int
     ) -> None:
-        cause = from_status(error) if isinstance(error, grpc.aio.AioRpcError) else error
         if failures == 1:
-            log.info("raft.peer_lost", peer=outbox.raft_id, address=address, reason=str(cause))
+            log.info("raft.peer_lost", peer=outbox.raft_id, address=address, reason=str(error))
         outbox.clear()
         assert self._events is not None
         self._events.on_unreachable(outbox.raft_id)
-        if isinstance(cause, MemberRemoved):
+        if isinstance(error, MemberRemoved):
             self._events.on_removed()
 
     async def _stream_snapshot(
-        self, stub: RaftStub, message: Message, chunks: AsyncIterator[bytes]
+        self, stub: Stub, message: Message, chunks: AsyncIterator[bytes]
     ) -> None:
         call = stub.SendSnapshot()
         try:

@@ -2,52 +2,43 @@
 
 from __future__ import annotations
 
-from collections import deque
-
-import grpc
+import ssl
+from dataclasses import replace
 
 from pki.channels import Credentials
+from pki.ssl_context import load_credentials
 from pki.trust import TrustStore
 
 
 class ServerTLS:
     """The gRPC server's certificate and trusted roots. Clients must present a trusted certificate.
 
-    gRPC fetches the configuration at every handshake, from its own thread. Established connections
-    stay open, and `manager.rpc.auth` checks their calls against the current roots.
+    Established connections stay open, and `manager.rpc.auth` checks their calls against the current
+    roots.
     """
 
     def __init__(self, credentials: Credentials, trust: TrustStore) -> None:
-        self._initial = _build_configuration(credentials, trust)
-        self._updates: deque[grpc.ServerCertificateConfiguration] = deque(maxlen=1)
+        self._context = _build_context(credentials, trust)
 
-    def credentials(self) -> grpc.ServerCredentials:
-        """Return the credentials for `add_secure_port`."""
-        return grpc.dynamic_ssl_server_credentials(
-            self._initial,
-            self._fetch,  # type: ignore[arg-type]  # may return None, unlike in the stubs
-            require_client_authentication=True,
-        )
+    def get_context(self) -> ssl.SSLContext:
+        """Return the configuration for a new connection."""
+        return self._context
 
     def update(self, credentials: Credentials, trust: TrustStore) -> None:
         """Use this certificate and these roots from the next handshake on."""
-        self._updates.append(_build_configuration(credentials, trust))
-
-    def _fetch(self) -> grpc.ServerCertificateConfiguration | None:
-        try:
-            return self._updates.pop()  # atomic, so that no update is lost between two threads
-        except IndexError:
-            return None
+        self._context = _build_context(credentials, trust)
 
 
-def _build_configuration(
-    credentials: Credentials, trust: TrustStore
-) -> grpc.ServerCertificateConfiguration:
+def _build_context(credentials: Credentials, trust: TrustStore) -> ssl.SSLContext:
     """Build the configuration. The served chain includes the root certificates.
 
     A joining node looks in the chain for the root whose digest is in its join token.
     """
-    chain = credentials.chain + trust.roots_pem()
-    return grpc.ssl_server_certificate_configuration(
-        [(credentials.key, chain)], root_certificates=trust.bundle()
-    )
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.num_tickets = 0  # a resumed session would skip the check of the certificate
+    context.set_alpn_protocols(["h2"])
+    context.load_verify_locations(cadata=trust.bundle().decode())
+    load_credentials(context, replace(credentials, chain=credentials.chain + trust.roots_pem()))
+    return context

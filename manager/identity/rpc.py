@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Any
 
-import grpc.aio
 import msgspec
 
 from api.cluster_errors import InvalidSpec
@@ -17,10 +15,10 @@ from manager.rpc.auth import caller
 from manager.secrets.vault.core.settings import load_settings
 from manager.store.replicated_store import ReplicatedStore
 from protos.skep.v1.identity_pb2 import IssueTokenRequest, IssueTokenResponse
-from protos.skep.v1.identity_pb2_grpc import IdentityServicer
+from transport.server import ServerCall
 
 
-class IdentityService(IdentityServicer):
+class IdentityService:
     """Runs on every manager. Only the leader can create the first key."""
 
     def __init__(self, store: ReplicatedStore, read_barrier: Callable[[], Awaitable[None]]) -> None:
@@ -28,7 +26,7 @@ class IdentityService(IdentityServicer):
         self._read_barrier = read_barrier
 
     async def IssueToken(
-        self, request: IssueTokenRequest, context: grpc.aio.ServicerContext[Any, Any]
+        self, request: IssueTokenRequest, context: ServerCall
     ) -> IssueTokenResponse:
         """Sign a token for a task of the caller's node.
 

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-import grpc.aio
 from starlette.types import ASGIApp
 
 from api.errors import Conflict, SkepError, Unavailable
@@ -26,7 +25,7 @@ from manager.overload.monitor import LoadMonitor
 from manager.ports.proposer import Proposer
 from manager.ports.raft_storage import RaftStorage
 from manager.routes.local_call import serve_local
-from manager.server.listeners import GrpcServices, serve_grpc
+from manager.server.listeners import serve_grpc
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
 from manager.startup.autolock import AutolockWatcher
@@ -39,6 +38,7 @@ from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from process.lazy_imports import lazy_imports
 from process.tasks import finish_in_thread, wait_first
+from transport.channel import Channel
 
 with lazy_imports():
     from manager.standalone import removal as standalone_removal
@@ -86,10 +86,10 @@ class ManagerComponents:
     client: ManagerClient
     image_verifier: LazyImageVerifier
     membership_client: MembershipClient
-    open_channel: Callable[[str], grpc.aio.Channel]
+    open_channel: Callable[[str], Channel]
     app: ASGIApp
     enforcer: PolicyEnforcer
-    grpc_services: GrpcServices
+    grpc_services: Mapping[str, object]
     start_term: Callable[[], TermLoops]
 
     @property

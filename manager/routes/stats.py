@@ -22,7 +22,7 @@ from manager.stats.core.query import StatsQuery
 from manager.stats.core.render import StatsView
 from manager.stats.listing import build_page, scan_nodes, scan_services, scan_tasks
 from manager.stats.metrics import render_usage_metrics
-from pki.channels import MESSAGE_LIMIT_BYTES
+from transport.core.messages import MESSAGE_LIMIT_BYTES
 
 router = APIRouter()
 

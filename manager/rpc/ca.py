@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import grpc.aio
-
 from api.errors import Forbidden, InvalidArgument
 from api.swarm_errors import InvalidJoinToken, NoLeader
 from manager.cluster.ca.issue import NodeCertificateChain, admit_node, renew_certificate
@@ -30,12 +26,10 @@ from protos.skep.v1.ca_pb2 import (
     NodeCertificateStatusResponse,
     OnBehalfOf,
 )
-from protos.skep.v1.ca_pb2_grpc import CAServicer
-
-Context = grpc.aio.ServicerContext[Any, Any]
+from transport.server import ServerCall
 
 
-class CAService(CAServicer):
+class CAService:
     """Runs on every manager; a follower forwards signing requests to the leader."""
 
     def __init__(self, env: ClusterEnv, leadership: Leadership, leader: LeaderCA) -> None:
@@ -44,14 +38,14 @@ class CAService(CAServicer):
         self._leader_ca = leader
 
     async def GetRootCertificate(
-        self, request: GetRootCertificateRequest, context: Context
+        self, request: GetRootCertificateRequest, context: ServerCall
     ) -> GetRootCertificateResponse:
         """Return the roots that nodes trust now."""
         cluster = get_cluster(self._env.store.view().clusters)
         return GetRootCertificateResponse(roots=roots_pem(cluster.root))
 
     async def IssueNodeCertificate(
-        self, request: IssueNodeCertificateRequest, context: Context
+        self, request: IssueNodeCertificateRequest, context: ServerCall
     ) -> IssueNodeCertificateResponse:
         """Admit a joining node, or renew a member's certificate.
 
@@ -73,7 +67,7 @@ class CAService(CAServicer):
         )
 
     async def NodeCertificateStatus(
-        self, request: NodeCertificateStatusRequest, context: Context
+        self, request: NodeCertificateStatusRequest, context: ServerCall
     ) -> NodeCertificateStatusResponse:
         """Return a node's last certificate. Errors: NotAMember, NotYours, Unavailable."""
         await self._leadership.read_barrier()
@@ -88,7 +82,7 @@ class CAService(CAServicer):
         )
 
     async def GetUnlockKey(
-        self, request: GetUnlockKeyRequest, context: Context
+        self, request: GetUnlockKeyRequest, context: ServerCall
     ) -> GetUnlockKeyResponse:
         """Return the unlock key; "" if autolock is off."""
         await self._leadership.read_barrier()

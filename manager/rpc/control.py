@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any
 
 from api.access.principal import decode_principal
 from api.http.principals import find_author
@@ -16,19 +15,19 @@ from protos.skep.v1.control_pb2 import (
     StatusRequest,
     StatusResponse,
 )
-from protos.skep.v1.control_pb2_grpc import ControlServicer
+from transport.server import ServerCall
 
 Serve = Callable[[ApiRequest], Awaitable[ApiResponse]]
 
 
-class ManagerControlService(ControlServicer):
+class ManagerControlService:
     """Passes forwarded requests to this manager's HTTP application."""
 
     def __init__(self, serve: Serve, get_status: Callable[[], RaftMemberStatus]) -> None:
         self._serve = serve
         self._get_status = get_status
 
-    async def Forward(self, request: HttpRequest, context: Any) -> HttpResponse:
+    async def Forward(self, request: HttpRequest, context: ServerCall) -> HttpResponse:
         """Serve a forwarded API request. Errors: NotDone if this manager is not the leader."""
         headers = tuple(_headers_from_wire(request.headers))
         response = await self._serve(
@@ -50,7 +49,7 @@ class ManagerControlService(ControlServicer):
             body=response.body,
         )
 
-    async def Status(self, request: StatusRequest, context: Any) -> StatusResponse:
+    async def Status(self, request: StatusRequest, context: ServerCall) -> StatusResponse:
         """Return this manager's own status."""
         status = self._get_status()
         return StatusResponse(

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from typing import Any, TypeVar
-from urllib.parse import unquote
+from typing import TypeVar
 
-import grpc.aio
 import msgspec
 
 from api.errors import InvalidArgument, Unsupported
@@ -39,11 +37,10 @@ from protos.skep.v1.dispatcher_pb2 import (
     UpdateTaskStatusRequest,
     UpdateTaskStatusResponse,
 )
-from protos.skep.v1.dispatcher_pb2_grpc import DispatcherServicer
 from protos.usage import from_wire as usage_from_wire
+from transport.server import ServerCall
 
 T = TypeVar("T")
-Context = grpc.aio.ServicerContext[Any, Any]
 
 _ROLES = {Role.WORKER: NodeRole.NODE_ROLE_WORKER, Role.MANAGER: NodeRole.NODE_ROLE_MANAGER}
 _AVAILABILITIES = {
@@ -53,7 +50,7 @@ _AVAILABILITIES = {
 }
 
 
-class DispatcherService(DispatcherServicer):
+class DispatcherService:
     """Serves agents on the leader; a follower redirects them to the leader.
 
     get_sessions:  returns the current term's sessions, or None on a follower.
@@ -72,7 +69,7 @@ class DispatcherService(DispatcherServicer):
         self._get_leader = get_leader
 
     async def Session(
-        self, request: SessionRequest, context: Context
+        self, request: SessionRequest, context: ServerCall
     ) -> AsyncIterator[SessionMessage]:
         """Register the caller's node, and send it session messages until the session ends."""
         sessions = self._get_sessions()
@@ -82,7 +79,7 @@ class DispatcherService(DispatcherServicer):
         node_id = caller().node_id
         registration = Registration(
             description=_decode_description(request.description, NodeDescription),
-            address=request.address or _parse_peer_host(context.peer()),
+            address=request.address or context.connection.peer_host,
             data_path_address=request.data_path_address,
         )
         session_id = await sessions.admit(node_id, registration)
@@ -92,7 +89,7 @@ class DispatcherService(DispatcherServicer):
         finally:
             sessions.mark_disconnected(node_id, session_id)
 
-    async def Heartbeat(self, request: HeartbeatRequest, context: Context) -> HeartbeatResponse:
+    async def Heartbeat(self, request: HeartbeatRequest, context: ServerCall) -> HeartbeatResponse:
         """Record a heartbeat of the caller's node. Errors: NoSession, NotLeader."""
         sessions = self._require_sessions()
         node_id = caller().node_id
@@ -103,7 +100,7 @@ class DispatcherService(DispatcherServicer):
             period_ms=round(period_s * 1000), counted_services=sessions.connections.services
         )
 
-    async def Pause(self, request: PauseRequest, context: Context) -> PauseResponse:
+    async def Pause(self, request: PauseRequest, context: ServerCall) -> PauseResponse:
         """Record that the caller's agent is restarting, so that its node is not marked down.
 
         Errors:  NoSession, NotLeader, NotDone, OutcomeUnknown.
@@ -113,7 +110,7 @@ class DispatcherService(DispatcherServicer):
         return PauseResponse()
 
     async def Assignments(
-        self, request: AssignmentsRequest, context: Context
+        self, request: AssignmentsRequest, context: ServerCall
     ) -> AsyncIterator[AssignmentsMessage]:
         """Send the caller's node its assignments, then their changes.
 
@@ -125,7 +122,7 @@ class DispatcherService(DispatcherServicer):
                 yield message
 
     async def UpdateTaskStatus(
-        self, request: UpdateTaskStatusRequest, context: Context
+        self, request: UpdateTaskStatusRequest, context: ServerCall
     ) -> UpdateTaskStatusResponse:
         """Store the task statuses that the caller's node reports.
 
@@ -188,10 +185,3 @@ def _decode_description(value: ApiValue, kind: type[T]) -> T:
         return msgspec.msgpack.decode(value.msgpack, type=kind)
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"invalid description of a node: {error}") from error
-
-
-def _parse_peer_host(peer: str) -> str:
-    """Return the host of a gRPC peer string: `ipv4:10.0.0.1:4711`, `ipv6:%5B::1%5D:4711`."""
-    _, _, rest = unquote(peer).partition(":")
-    host, _, _ = rest.rpartition(":")
-    return host.strip("[]")

@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from typing import Any
-
-import grpc.aio
 
 from api.types.logs import LogPosition
 from manager.core.logs.selection import LogSelector
@@ -29,16 +26,14 @@ from protos.skep.v1.logs_pb2 import (
     LogsPublishResponse,
     LogsRequest,
 )
-from protos.skep.v1.logs_pb2_grpc import LogsServicer
+from transport.server import ServerCall
 
 # Larger than the log broker's buffer for one reader, so that a chunk of output and its log
 # positions normally fit in one message.
 _MAX_MESSAGE_BYTES = 2 << 20
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class LogsService(LogsServicer):
+class LogsService:
     """Serves only on the leader; the getters return None on a follower."""
 
     def __init__(
@@ -47,7 +42,7 @@ class LogsService(LogsServicer):
         self._get_nodes = get_nodes
         self._get_broker = get_broker
 
-    async def Read(self, request: LogsRequest, context: Context) -> AsyncIterator[LogsPiece]:
+    async def Read(self, request: LogsRequest, context: ServerCall) -> AsyncIterator[LogsPiece]:
         """Send the requested logs. Errors: NotLeader."""
         selector = LogSelector(frozenset(request.service_ids), frozenset(request.task_ids))
         start_positions = positions_from_wire(request.positions)
@@ -60,7 +55,7 @@ class LogsService(LogsServicer):
                 yield LogsPiece(data=part, positions=positions if is_last else [])
 
     async def Listen(
-        self, request: LogsListenRequest, context: Context
+        self, request: LogsListenRequest, context: ServerCall
     ) -> AsyncIterator[LogsOrder]:
         """Send orders to the caller's node. Errors: NoSession, NotLeader."""
         nodes = self._get_nodes()
@@ -71,7 +66,7 @@ class LogsService(LogsServicer):
             yield _order_to_wire(order)
 
     async def Publish(
-        self, requests: AsyncIterator[LogsPublishRequest], context: Context
+        self, requests: AsyncIterator[LogsPublishRequest], context: ServerCall
     ) -> LogsPublishResponse:
         """Receive log output from the caller's node. Errors: NobodyReads, NotLeader."""
         await self._require_broker().publish(caller().node_id, _decode_published_logs(requests))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 from api.errors import Conflict, InvalidArgument
 from manager.consensus.member_table import MemberAddress
@@ -22,7 +21,7 @@ from protos.skep.v1.membership_pb2 import (
     ResolveResponse,
 )
 from protos.skep.v1.membership_pb2 import RaftMember as WireMember
-from protos.skep.v1.membership_pb2_grpc import MembershipServicer
+from transport.server import ServerCall
 
 
 class TooOldToJoin(Conflict):
@@ -35,7 +34,7 @@ class TooOldToJoin(Conflict):
         )
 
 
-class MembershipService(MembershipServicer):
+class MembershipService:
     """Serves this manager's view of the Raft membership."""
 
     def __init__(
@@ -52,7 +51,7 @@ class MembershipService(MembershipServicer):
         self._get_schema = get_schema
         self._get_caller_id = get_caller_id
 
-    async def Join(self, request: JoinRequest, context: Any) -> JoinResponse:
+    async def Join(self, request: JoinRequest, context: ServerCall) -> JoinResponse:
         """Add the caller as a Raft member. Errors: TooOldToJoin, and the errors of `add`."""
         if not request.raft_id or not request.address:
             raise InvalidArgument("a manager joins with a raft id and its address")
@@ -66,16 +65,16 @@ class MembershipService(MembershipServicer):
             removed=sorted(self._membership.removed),
         )
 
-    async def Leave(self, request: LeaveRequest, context: Any) -> LeaveResponse:
+    async def Leave(self, request: LeaveRequest, context: ServerCall) -> LeaveResponse:
         """Remove a member."""
         await self._membership.remove(request.raft_id)
         return LeaveResponse()
 
-    async def Resolve(self, request: ResolveRequest, context: Any) -> ResolveResponse:
+    async def Resolve(self, request: ResolveRequest, context: ServerCall) -> ResolveResponse:
         """Return a member's address."""
         return ResolveResponse(address=self._membership.resolve(request.raft_id))
 
-    async def List(self, request: ListRequest, context: Any) -> ListResponse:
+    async def List(self, request: ListRequest, context: ServerCall) -> ListResponse:
         """Return all members."""
         return ListResponse(members=[to_wire(member) for member in self._membership.list_local()])
 

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from itertools import chain
-from typing import Any
 
-import grpc.aio
 from msgspec.structs import replace
 
 from api.types.overlay import AttachmentAddresses, NetworkUpdate, OverlayService, OverlayUpdate
@@ -21,9 +19,8 @@ from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from protos.overlay import attachment_to_wire, report_from_wire, to_wire
 from protos.skep.v1 import overlay_pb2 as wire
-from protos.skep.v1.overlay_pb2_grpc import OverlayServicer
+from transport.server import ServerCall
 
-Context = grpc.aio.ServicerContext[Any, Any]
 # Members and services per message, which keeps it well below gRPC's limit.
 _ITEMS_PER_MESSAGE = 2000
 # When sizing a message, this many bytes of certificates count as one item.
@@ -32,7 +29,7 @@ _CERTIFICATE_BYTES_PER_ITEM = 500
 _MAX_WAIT_S = 30.0
 
 
-class OverlayRpcService(OverlayServicer):
+class OverlayRpcService:
     """Serves only on the leader; the `get_*` callables return None on a follower."""
 
     def __init__(
@@ -50,7 +47,7 @@ class OverlayRpcService(OverlayServicer):
         self._clock = clock
 
     async def Watch(
-        self, request: wire.OverlayRequest, context: Context
+        self, request: wire.OverlayRequest, context: ServerCall
     ) -> AsyncIterator[wire.OverlayMessage]:
         """Send the caller's node its networks, then their changes.
 
@@ -64,14 +61,16 @@ class OverlayRpcService(OverlayServicer):
             for message in split_update(update):
                 yield message
 
-    async def Confirm(self, request: wire.ConfirmRequest, context: Context) -> wire.ConfirmResponse:
+    async def Confirm(
+        self, request: wire.ConfirmRequest, context: ServerCall
+    ) -> wire.ConfirmResponse:
         """Record that the caller's node has applied its updates. Errors: NoSession, NotLeader."""
         self._require_loop().confirm(
             caller().node_id, request.session_id, request.sequence, request.draining
         )
         return wire.ConfirmResponse()
 
-    async def Report(self, request: wire.ReportRequest, context: Context) -> wire.ReportResponse:
+    async def Report(self, request: wire.ReportRequest, context: ServerCall) -> wire.ReportResponse:
         """Record the report of the caller's gateway. Errors: NoSession, NotLeader, Unsupported."""
         self._require_loop().check_session(caller().node_id, request.session_id)
         reports = self._get_reports()
@@ -80,7 +79,9 @@ class OverlayRpcService(OverlayServicer):
         reports.add(caller().node_id, report_from_wire(request))
         return wire.ReportResponse()
 
-    async def Settled(self, request: wire.SettledRequest, context: Context) -> wire.SettledResponse:
+    async def Settled(
+        self, request: wire.SettledRequest, context: ServerCall
+    ) -> wire.SettledResponse:
         """Wait until all nodes have applied the current state, and the task has been drained.
 
         Errors:  NoSession, NotLeader.
@@ -94,7 +95,7 @@ class OverlayRpcService(OverlayServicer):
         self._require_loop()  # a former leader has no current request counts
         return wire.SettledResponse(settled=is_settled, draining=is_draining)
 
-    async def Attach(self, request: wire.AttachRequest, context: Context) -> wire.AttachResponse:
+    async def Attach(self, request: wire.AttachRequest, context: ServerCall) -> wire.AttachResponse:
         """Attach a container of the caller's node to a network.
 
         Errors:  NoSession, NotLeader; the errors of `attach`.
@@ -109,7 +110,7 @@ class OverlayRpcService(OverlayServicer):
         )
         return attachment_to_wire(AttachmentAddresses(network_to_api(network), tuple(addresses)))
 
-    async def Keep(self, request: wire.KeepRequest, context: Context) -> wire.KeepResponse:
+    async def Keep(self, request: wire.KeepRequest, context: ServerCall) -> wire.KeepResponse:
         """Release the attachments of the caller's node, except for the attachments in the request.
 
         Errors:  NoSession, NotLeader.
@@ -123,7 +124,7 @@ class OverlayRpcService(OverlayServicer):
         return wire.KeepResponse()
 
     async def RenewKeys(
-        self, request: wire.RenewKeysRequest, context: Context
+        self, request: wire.RenewKeysRequest, context: ServerCall
     ) -> wire.RenewKeysResponse:
         """Rotate the network keys early, because the caller's node has exhausted its key.
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from typing import Any
 
 from api.errors import Expired, InvalidArgument
 from manager.consensus.inbound import PeerReceiver
@@ -18,7 +17,7 @@ from protos.skep.v1.raft_pb2 import (
     StepRequest,
     StepResponse,
 )
-from protos.skep.v1.raft_pb2_grpc import RaftServicer
+from transport.server import ServerCall
 
 _CHUNK_TIMEOUT_S = 30.0
 
@@ -28,7 +27,7 @@ def caller_node_id() -> str:
     return caller().node_id
 
 
-class RaftService(RaftServicer):
+class RaftService:
     """Passes incoming messages to the local Raft member.
 
     Each stream starts with a greeting, which names the sender, its address and the receiver.
@@ -40,7 +39,7 @@ class RaftService(RaftServicer):
         self._inbound = inbound
         self._get_caller_id = get_caller_id
 
-    async def Step(self, requests: AsyncIterator[StepRequest], context: Any) -> StepResponse:
+    async def Step(self, requests: AsyncIterator[StepRequest], context: ServerCall) -> StepResponse:
         """Receive messages until the sender ends the stream."""
         sender = 0
         async for request in requests:
@@ -51,7 +50,7 @@ class RaftService(RaftServicer):
         return StepResponse()
 
     async def SendSnapshot(
-        self, chunks: AsyncIterator[SnapshotChunk], context: Any
+        self, chunks: AsyncIterator[SnapshotChunk], context: ServerCall
     ) -> SnapshotResponse:
         """Receive a snapshot; respond when it is on disk."""
         first = await _next_chunk(chunks)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import os
+import resource
 import signal
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
-import grpc.aio
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from api.http.app import build_default_headers
@@ -23,29 +23,9 @@ from api.http.listeners import (
 )
 from api.http.server import ApiServer
 from api.http.server_tls import GetAuthority
-from manager.access.rpc import AccessService
-from manager.identity.rpc import IdentityService
-from manager.rpc.ca import CAService
-from manager.rpc.control import ManagerControlService
-from manager.rpc.dispatcher import DispatcherService
-from manager.rpc.logs import LogsService
-from manager.rpc.membership import MembershipService
-from manager.rpc.overlay import OverlayRpcService
-from manager.rpc.raft import RaftService
 from manager.server.tls_identity import TlsState
-from manager.tunnel.rpc import TunnelService
-from pki.channels import SERVER_OPTIONS
 from process.version import installed_version
-from protos.skep.v1.access_pb2_grpc import add_AccessServicer_to_server
-from protos.skep.v1.ca_pb2_grpc import add_CAServicer_to_server
-from protos.skep.v1.control_pb2_grpc import add_ControlServicer_to_server
-from protos.skep.v1.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
-from protos.skep.v1.identity_pb2_grpc import add_IdentityServicer_to_server
-from protos.skep.v1.logs_pb2_grpc import add_LogsServicer_to_server
-from protos.skep.v1.membership_pb2_grpc import add_MembershipServicer_to_server
-from protos.skep.v1.overlay_pb2_grpc import add_OverlayServicer_to_server
-from protos.skep.v1.raft_pb2_grpc import add_RaftServicer_to_server
-from protos.skep.v1.tunnel_pb2_grpc import add_TunnelServicer_to_server
+from transport.server import RpcServer
 
 _SOCKET_MODE = 0o600
 _HTTP_GRACE_S = 1.0
@@ -98,62 +78,24 @@ def listen_on_health_port(address: str) -> list[Listener]:
     return listen([parse_address(f"tcp://{address}")], ListenerAccess(allow_plain_tcp=True))
 
 
-class GrpcServices:
-    """The manager's gRPC services."""
-
-    def __init__(
-        self,
-        raft: RaftService,
-        membership: MembershipService,
-        control: ManagerControlService,
-        dispatcher: DispatcherService,
-        ca: CAService,
-        access: AccessService,
-        identity: IdentityService,
-        logs: LogsService,
-        tunnels: TunnelService,
-        overlays: OverlayRpcService,
-    ) -> None:
-        self._raft = raft
-        self._membership = membership
-        self._control = control
-        self._dispatcher = dispatcher
-        self._ca = ca
-        self._access = access
-        self._identity = identity
-        self._logs = logs
-        self._tunnels = tunnels
-        self._overlays = overlays
-
-    def add_to(self, server: grpc.aio.Server) -> None:
-        """Add the services to a server."""
-        add_RaftServicer_to_server(self._raft, server)
-        add_MembershipServicer_to_server(self._membership, server)
-        add_ControlServicer_to_server(self._control, server)
-        add_DispatcherServicer_to_server(self._dispatcher, server)
-        add_CAServicer_to_server(self._ca, server)
-        add_AccessServicer_to_server(self._access, server)
-        add_IdentityServicer_to_server(self._identity, server)
-        add_LogsServicer_to_server(self._logs, server)
-        add_TunnelServicer_to_server(self._tunnels, server)
-        add_OverlayServicer_to_server(self._overlays, server)
-
-
 @asynccontextmanager
 async def serve_grpc(
-    services: GrpcServices, address: str, tls_state: TlsState
+    services: Mapping[str, object], address: str, tls_state: TlsState
 ) -> AsyncIterator[None]:
-    """Serve peers and agents on host:port while the block runs. Errors: CannotListen."""
-    server = grpc.aio.server(interceptors=[tls_state.interceptor], options=SERVER_OPTIONS)
-    services.add_to(server)
-    try:
-        port = server.add_secure_port(address, tls_state.tls.credentials())
-    except RuntimeError:
-        port = 0
-    if not port:
-        raise CannotListen(f"cannot listen on {address}: it is in use, or not of this machine")
-    await server.start()
-    try:
+    """Serve peers and agents on host:port while the block runs. Errors: CannotListen.
+
+    services:  the servicer for each full name of a service.
+    """
+    server = RpcServer(tls_state.tls.get_context, tls_state.interceptor.intercept)
+    for service, servicer in services.items():
+        server.add_service(service, servicer)
+    # Each agent takes a file descriptor, and the usual soft limit is 1,024.
+    _, file_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (file_limit, file_limit))
+    async with AsyncExitStack() as stack:
+        try:
+            await stack.enter_async_context(server.serve(address, _RPC_GRACE_S))
+        except OSError as error:
+            message = f"cannot listen on {address}: it is in use, or not of this machine"
+            raise CannotListen(message) from error
         yield
-    finally:
-        await server.stop(_RPC_GRACE_S)

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-import grpc.aio
 import structlog
 
 from api.errors import SkepError
@@ -21,11 +20,14 @@ from manager.core.store.watch import WatchFilter
 from manager.rpc.auth import AuthInterceptor
 from manager.startup.state_directory import StateDirectory
 from manager.store.replicated_store import ReplicatedStore
-from pki.certificates import Identity, load_chain
-from pki.channels import Credentials, open_channel
+from pki.certificates import MANAGER_NAME, Identity, load_chain
+from pki.channels import Credentials
 from pki.join import derive_join_ca
+from pki.ssl_context import build_client_context
 from pki.tokens import parse_join_token
 from pki.trust import TrustStore
+from transport.channel import Channel
+from transport.listener import URGENT_PROTOCOL
 
 log = structlog.get_logger(__name__)
 
@@ -53,12 +55,13 @@ class TlsState:
         self._loaded_version = self._file_version()
         self._trust_inputs: tuple[list[bytes], list[str]] | None = None
         self._trust = self._build_trust()
+        self._client_context = build_client_context(credentials, [URGENT_PROTOCOL])
         self.tls = ServerTLS(credentials, self._trust)
         self.interceptor = AuthInterceptor(identity.cluster_id, StoreNodeLookup(store), self._trust)
 
-    def open_channel(self, address: str) -> grpc.aio.Channel:
+    def open_channel(self, address: str) -> Channel:
         """Return a channel to another manager, with the current certificate."""
-        return open_channel(address, self._credentials)
+        return Channel(address, self._client_context, MANAGER_NAME)
 
     @property
     def credentials(self) -> Credentials:
@@ -85,6 +88,7 @@ class TlsState:
                 log.warning("certificate.unreadable", reason=error.message)
                 return
             self._loaded_version = version
+            self._client_context = build_client_context(self._credentials, [URGENT_PROTOCOL])
             log.info("certificate.taken_over")
         trust = self._build_trust()
         if is_renewed or trust is not self._trust:

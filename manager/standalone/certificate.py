@@ -7,7 +7,6 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from random import SystemRandom
 
-import grpc.aio
 import structlog
 
 from api.errors import Conflict, SkepError, Unavailable
@@ -25,13 +24,13 @@ from pki.errors import BadCertificate
 from pki.join_channel import open_join_channel
 from pki.join_csr import delete_join_csr, load_or_create_join_csr
 from pki.keys import key_from_pem, key_to_pem, new_key
+from pki.manager_channel import open_manager_channel
 from pki.renewal import compute_renewal_time
 from pki.tokens import parse_join_token
 from process.clock import Clock
 from process.tasks import finish_in_thread, wait_first
-from protos.errors import translate_rpc_errors
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
-from protos.skep.v1.ca_pb2_grpc import CAStub
+from transport.channel import Channel, Stub
 
 log = structlog.get_logger(__name__)
 
@@ -61,7 +60,7 @@ async def request_certificate(state: StateDirectory, address: str, token_text: s
     request = IssueNodeCertificateRequest(
         signing_request=csr, token=token_text, availability=NodeAvailability.DRAIN.value
     )
-    async with open_join_channel(address, token) as channel:
+    async with open_join_channel(address, token, open_manager_channel) as channel:
         issued = await _issue(channel, request)
     if issued.role != CertificateRole.MANAGER:
         raise WorkerTokenGiven
@@ -81,7 +80,7 @@ class CertificateRenewer:
         self,
         state: StateDirectory,
         managers: Sequence[str],
-        open_channel: Callable[[str], grpc.aio.Channel],
+        open_channel: Callable[[str], Channel],
         renewal_requested: asyncio.Event,
         clock: Clock,
     ) -> None:
@@ -139,12 +138,11 @@ class CertificateRenewer:
 
 
 async def _issue(
-    channel: grpc.aio.Channel, request: IssueNodeCertificateRequest
+    channel: Channel, request: IssueNodeCertificateRequest
 ) -> IssueNodeCertificateResponse:
-    with translate_rpc_errors():
-        issued: IssueNodeCertificateResponse = await CAStub(channel).IssueNodeCertificate(
-            request, timeout=_TIMEOUT_S
-        )
+    issued: IssueNodeCertificateResponse = await Stub(channel, "skep.v1.CA").IssueNodeCertificate(
+        request, timeout=_TIMEOUT_S
+    )
     return issued
 
 

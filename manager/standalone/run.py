@@ -6,8 +6,6 @@ import asyncio
 import socket
 from collections.abc import Awaitable, Callable
 
-import grpc.aio
-
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.standalone.certificate import CertificateRenewer
 from manager.standalone.replacement import StaleNodeRemover
@@ -15,13 +13,14 @@ from manager.standalone.session import NodeSession
 from manager.startup.options import ManagerOptions
 from manager.startup.state_directory import StateDirectory
 from process.clock import Clock
+from transport.channel import Channel
 
 
 async def run_standalone_tasks(
     options: ManagerOptions,
     node_id: str,
     state: StateDirectory,
-    open_channel: Callable[[str], grpc.aio.Channel],
+    open_channel: Callable[[str], Channel],
     call_api: Callable[[ApiRequest], Awaitable[ApiResponse]],
     clock: Clock,
 ) -> None:

@@ -9,7 +9,6 @@ import platform
 import socket
 from collections.abc import AsyncIterator, Callable
 
-import grpc.aio
 import msgspec
 import structlog
 
@@ -21,14 +20,13 @@ from process.backoff import Backoff
 from process.clock import Clock
 from process.tasks import wait_first
 from process.version import installed_version
-from protos.errors import translate_rpc_errors
 from protos.skep.v1.dispatcher_pb2 import (
     ApiValue,
     HeartbeatRequest,
     SessionMessage,
     SessionRequest,
 )
-from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
+from transport.channel import Channel, Stub
 
 log = structlog.get_logger(__name__)
 
@@ -48,7 +46,7 @@ class NodeSession:
     def __init__(
         self,
         own_address: str,
-        open_channel: Callable[[str], grpc.aio.Channel],
+        open_channel: Callable[[str], Channel],
         on_renewal_request: Callable[[], None],
         clock: Clock,
     ) -> None:
@@ -76,20 +74,19 @@ class NodeSession:
         Errors:  Unavailable and its subclasses when the session or the connection ends.
         """
         async with self._open_channel(address) as channel:
-            stub = DispatcherStub(channel)
+            stub = Stub(channel, "skep.v1.Dispatcher")
             call = stub.Session(SessionRequest(description=_describe_node()))
             try:
-                with translate_rpc_errors():
-                    messages = aiter(call)
-                    first_message = await anext(messages, None)
-                    if first_message is None:
-                        raise Unavailable("the session ended before it began")
-                    if first_message.HasField("leader"):
-                        return str(first_message.leader.address)
-                    self._on_message(first_message)
-                    await wait_first(
-                        self._receive(messages), self._send_heartbeats(stub, first_message)
-                    )
+                messages = aiter(call)
+                first_message = await anext(messages, None)
+                if first_message is None:
+                    raise Unavailable("the session ended before it began")
+                if first_message.HasField("leader"):
+                    return str(first_message.leader.address)
+                self._on_message(first_message)
+                await wait_first(
+                    self._receive(messages), self._send_heartbeats(stub, first_message)
+                )
             finally:
                 call.cancel()
         return self._own_address
@@ -102,7 +99,7 @@ class NodeSession:
         if message.renew_certificate:
             self._on_renewal_request()
 
-    async def _send_heartbeats(self, stub: DispatcherStub, first_message: SessionMessage) -> None:
+    async def _send_heartbeats(self, stub: Stub, first_message: SessionMessage) -> None:
         period_s = first_message.heartbeat_period_ms / 1000
         while True:
             await self._clock.sleep(period_s * _HEARTBEAT_FRACTION)

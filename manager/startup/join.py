@@ -11,13 +11,13 @@ from api.errors import Expired, Unavailable
 from manager.adapters.membership_client import MembershipClient
 from manager.consensus.member_table import MemberAddress
 from manager.ports.members import RaftMember
-from pki.channels import Credentials, open_channel
+from pki.channels import Credentials
+from pki.manager_channel import open_manager_channel
 from pki.tokens import parse_unlock_key
 from process.backoff import Backoff
 from process.clock import Clock
-from protos.errors import translate_rpc_errors
 from protos.skep.v1.ca_pb2 import GetUnlockKeyRequest
-from protos.skep.v1.ca_pb2_grpc import CAStub
+from transport.channel import Stub
 
 T = TypeVar("T")
 
@@ -38,11 +38,10 @@ async def fetch_unlock_key(
     """
 
     async def attempt(address: str) -> bytes | None:
-        async with open_channel(address, credentials) as channel:
-            with translate_rpc_errors():
-                response = await CAStub(channel).GetUnlockKey(
-                    GetUnlockKeyRequest(), timeout=_TIMEOUT_S
-                )
+        async with open_manager_channel(address, credentials) as channel:
+            response = await Stub(channel, "skep.v1.CA").GetUnlockKey(
+                GetUnlockKeyRequest(), timeout=_TIMEOUT_S
+            )
         return parse_unlock_key(response.unlock_key) if response.unlock_key else None
 
     return await _retry_on_any_manager([*managers], attempt, clock, "manager.no_unlock_key_yet")

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from typing import Any
 
-import grpc.aio
 import structlog
 from google.protobuf.message import DecodeError
 
@@ -18,20 +16,18 @@ from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import DialMessage
 from manager.tunnel.tunnels import Tunnels
 from process.tasks import cancel
-from protos.errors import translate_rpc_errors
 from protos.skep.v1.tunnel_pb2 import OrderDialRequest, OrderDialResponse, Packet
-from protos.skep.v1.tunnel_pb2_grpc import TunnelServicer, TunnelStub
 from protos.tunnel import Multiplexer, TunnelProtocolError
+from transport.channel import Channel, Stub
+from transport.server import ServerCall
 
 log = structlog.get_logger(__name__)
 
 IDLE_TIMEOUT_S = 300.0
 _ORDER_TIMEOUT_S = 3.0
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class TunnelService(TunnelServicer):
+class TunnelService:
     """Accepts tunnels on every manager; `get_broker` returns None on a follower."""
 
     def __init__(
@@ -44,7 +40,7 @@ class TunnelService(TunnelServicer):
         self._get_broker = get_broker
         self._idle_timeout_s = idle_timeout_s
 
-    async def OrderDial(self, request: OrderDialRequest, context: Context) -> OrderDialResponse:
+    async def OrderDial(self, request: OrderDialRequest, context: ServerCall) -> OrderDialResponse:
         """Order a node to dial the caller. Errors: NotLeader, NodeNotListening, NodeCannotDial."""
         broker = self._get_broker()
         if broker is None:
@@ -53,7 +49,7 @@ class TunnelService(TunnelServicer):
         return OrderDialResponse()
 
     async def Connect(
-        self, packets: AsyncIterator[Packet], context: Context
+        self, packets: AsyncIterator[Packet], context: ServerCall
     ) -> AsyncIterator[Packet]:
         """Carry the streams to the node that the caller's certificate names.
 
@@ -86,7 +82,7 @@ async def _receive(
 
 async def order_dial(
     leader_address: Callable[[], str | None],
-    open_channel: Callable[[str], grpc.aio.Channel],
+    open_channel: Callable[[str], Channel],
     node_id: str,
     address: str,
 ) -> None:
@@ -97,8 +93,7 @@ async def order_dial(
     request = OrderDialRequest(node_id=node_id, address=address)
     try:
         async with open_channel(leader) as channel:
-            with translate_rpc_errors():
-                await TunnelStub(channel).OrderDial(request, timeout=_ORDER_TIMEOUT_S)
+            await Stub(channel, "skep.v1.Tunnel").OrderDial(request, timeout=_ORDER_TIMEOUT_S)
     except Expired as error:
         raise NoLeader from error
     except Unsupported as error:

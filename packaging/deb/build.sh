@@ -42,7 +42,7 @@ site=$root/usr/lib/skep/lib/python$python/site-packages
 add_skep() { # as a wheel would install it, without the wheel
     local about=$site/skep_engine-$version.dist-info
     mkdir -p "$about"
-    cp -r process api client engine manager agent protos pki registry signatures vault "$site/"
+    cp -r process api client engine manager agent protos transport pki registry signatures vault "$site/"
     find "$site" -name __pycache__ -prune -exec rm -rf {} +
     printf 'Metadata-Version: 2.1\nName: skep-engine\nVersion: %s\n' "$version" >"$about/METADATA"
     git rev-parse --short=7 HEAD >"$site/process/revision" 2>/dev/null || true

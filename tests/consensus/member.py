@@ -18,7 +18,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
-import grpc.aio
 import msgspec
 import uvloop
 
@@ -26,24 +25,23 @@ from api.errors import SkepError
 from manager.adapters.membership_client import MembershipClient
 from manager.adapters.raft_log import SqliteRaftStorage, create_log, has_log, open_log
 from manager.adapters.raft_transport import GrpcRaftTransport
-from manager.adapters.tls import ServerTLS
 from manager.consensus.bootstrap import bootstrap_cluster, force_new_cluster
 from manager.consensus.consensus import Consensus
 from manager.consensus.member_table import MemberAddress
 from manager.consensus.settings import ConsensusSettings
 from manager.ports.raft_storage import StoredLog
-from manager.rpc.auth import AuthInterceptor
 from manager.rpc.membership import MembershipService
 from manager.rpc.raft import RaftService
-from pki.certificates import load_certificate
-from pki.channels import SERVER_OPTIONS, Credentials, open_channel
-from pki.trust import TrustStore
+from pki.channels import Credentials
+from pki.manager_channel import open_manager_channel
 from process.clock import SystemClock
-from protos.skep.v1.membership_pb2_grpc import add_MembershipServicer_to_server
-from protos.skep.v1.raft_pb2_grpc import add_RaftServicer_to_server
 from tests.consensus.registers import Command, Registers
 from tests.fakes.cipher import OneKeyCipher
 from tests.fakes.members import FakeNodeLookup
+from tests.rpc.servers import (
+    build_server,
+)
+from transport.server import RpcServer
 
 CLUSTER = "registers"
 _RAFT_IDS = 1 << 63
@@ -153,18 +151,13 @@ class ClientServer:
         }
 
 
-async def serve_peers(
-    consensus: Consensus, credentials: Credentials, address: str
-) -> grpc.aio.Server:
-    """Serve the other members."""
-    trust = TrustStore((load_certificate(credentials.roots),))
-    interceptor = AuthInterceptor(CLUSTER, FakeNodeLookup(), trust)
-    server = grpc.aio.server(interceptors=[interceptor], options=SERVER_OPTIONS)
-    add_RaftServicer_to_server(RaftService(consensus.inbound), server)
-    add_MembershipServicer_to_server(MembershipService(consensus.membership, lambda: 1), server)
-    server.add_secure_port(address, ServerTLS(credentials, trust).credentials())
-    await server.start()
-    return server
+def build_peer_server(consensus: Consensus, credentials: Credentials) -> RpcServer:
+    """Return the server for the other members."""
+    services = {
+        "skep.v1.Raft": RaftService(consensus.inbound),
+        "skep.v1.Membership": MembershipService(consensus.membership, lambda: 1),
+    }
+    return build_server(CLUSTER, credentials, FakeNodeLookup(), services)
 
 
 async def main(options: argparse.Namespace) -> None:
@@ -172,7 +165,7 @@ async def main(options: argparse.Namespace) -> None:
     address = options.address
     local_member = MemberAddress(options.node, address)
     credentials = read_credentials(options.directory)
-    connect = partial(open_channel, credentials=credentials)
+    connect = partial(open_manager_channel, credentials=credentials)
     log, stored, is_new = await open_or_create_log(options, local_member)
     registers = Registers()
     consensus = Consensus(
@@ -188,16 +181,15 @@ async def main(options: argparse.Namespace) -> None:
     async with asyncio.TaskGroup() as group:
         consensus_task = group.create_task(consensus.run())
         await consensus.wait_started()
-        server = await serve_peers(consensus, credentials, address)
-        if is_new:
-            await join(MembershipClient(connect), options.join, stored.raft_id, address)
-        clients = ClientServer(consensus, registers)
-        options.clients.unlink(missing_ok=True)
         try:
-            async with await asyncio.start_unix_server(clients.serve, options.clients):
-                await consensus_task
+            async with build_peer_server(consensus, credentials).serve(address):
+                if is_new:
+                    await join(MembershipClient(connect), options.join, stored.raft_id, address)
+                clients = ClientServer(consensus, registers)
+                options.clients.unlink(missing_ok=True)
+                async with await asyncio.start_unix_server(clients.serve, options.clients):
+                    await consensus_task
         finally:
-            await server.stop(None)
             await log.close()
 
 

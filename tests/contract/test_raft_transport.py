@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any
 
 import grpc.aio
@@ -18,8 +19,15 @@ from manager.adapters.raft_transport import GrpcRaftTransport
 from manager.core.raft.messages import Entry, Message, MessageKind, Snapshot, SnapshotMeta
 from manager.ports.transport import MemberRemoved, SnapshotNotSent
 from manager.rpc.raft import RaftService
+from pki.manager_channel import open_manager_channel
 from protos.errors import to_status_code, to_status_details, to_trailing_metadata
 from protos.skep.v1.raft_pb2_grpc import add_RaftServicer_to_server
+from tests.rpc.servers import (
+    new_manager_credentials,
+    serve_grpcio,
+)
+
+CREDENTIALS = new_manager_credentials()
 
 
 class FakeReceiver:
@@ -61,22 +69,20 @@ class ErrorMappingService(RaftService):
             return await call
         except (MemberRemoved, InvalidArgument) as error:
             await context.abort(
-                to_status_code(error), to_status_details(error), to_trailing_metadata(error)
+                grpc.StatusCode[to_status_code(error)],
+                to_status_details(error),
+                to_trailing_metadata(error),
             )
 
 
 @asynccontextmanager
 async def serve(receiver: FakeReceiver, port: int = 0) -> AsyncIterator[int]:
-    """Serve a receiver, and yield its port."""
-    server = grpc.aio.server()
+    """Serve a receiver with grpcio, as managers up to 0.2.0 do, and yield its port."""
     service = ErrorMappingService(receiver, get_caller_id=lambda: "")  # type: ignore[arg-type]  # it is used as an Inbound
-    add_RaftServicer_to_server(service, server)
-    bound_port = server.add_insecure_port(f"127.0.0.1:{port}")
-    await server.start()
-    try:
+    async with serve_grpcio(
+        CREDENTIALS, partial(add_RaftServicer_to_server, service), port
+    ) as bound_port:
         yield bound_port
-    finally:
-        await server.stop(None)
 
 
 class RecordedEvents:
@@ -97,7 +103,9 @@ class Sender:
     """The transport of member 1, with its recorded events."""
 
     def __init__(self) -> None:
-        self.peers = GrpcRaftTransport(1, "here:1", grpc.aio.insecure_channel)
+        self.peers = GrpcRaftTransport(
+            1, "here:1", partial(open_manager_channel, credentials=CREDENTIALS)
+        )
         self.events = RecordedEvents()
 
     def send(self, index: int, size: int = 0) -> None:

@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import TypeVar
 
-import grpc.aio
 from msgspec.structs import replace
 
 from api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeState, NodeStatus
@@ -25,6 +24,7 @@ from tests.fakes.id_tokens import FakeIdTokenVerifier
 from tests.fakes.image_verifier import FakeImageVerifier
 from tests.fakes.membership import FakeMembership, member
 from tests.fakes.proposer import FakeProposer
+from transport.channel import Channel
 
 T = TypeVar("T")
 
@@ -53,7 +53,7 @@ def worker_node(number: int) -> Node:
     )
 
 
-def _no_channel(address: str) -> grpc.aio.Channel:
+def _no_channel(address: str) -> Channel:
     raise AssertionError(address)
 
 

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any
 
 import grpc
 import grpc.aio
@@ -15,13 +14,18 @@ from api.cluster_errors import NoSuchNode
 from manager.adapters.tls import ServerTLS
 from manager.rpc.auth import AuthInterceptor, caller
 from pki.certificates import CertificateRole, Identity, to_der
-from pki.channels import SERVER_OPTIONS, Credentials, open_channel
+from pki.channels import Credentials, open_channel
 from pki.join import derive_join_ca
 from pki.tokens import JoinToken, new_join_token
 from pki.trust import TrustStore
 from protos.errors import translate_rpc_errors
 from tests.authority import Authority
 from tests.fakes.members import FakeNodeLookup
+from tests.rpc.servers import (
+    serve_on_loopback,
+)
+from transport.methods import RpcMethod
+from transport.server import RpcServer
 
 CLUSTER = "cluster1"
 MANAGER = Identity("manager1", CertificateRole.MANAGER, CLUSTER)
@@ -35,28 +39,23 @@ METHODS = {
 }
 
 
-class _Methods(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # generic in stubs alone
-    """Serves the methods of `METHODS`, and unlisted ones, except /t/Absent and tunnels."""
+def _add_methods(server: RpcServer) -> None:
+    """Serve the methods of `METHODS`, and one that it does not list."""
 
-    def service(self, handler_call_details: Any) -> grpc.RpcMethodHandler[bytes, bytes] | None:
-        async def get_role(_request: bytes, _context: object) -> bytes:
-            return str(caller().role).encode()
+    async def get_role(_request: bytes, _context: object) -> bytes:
+        return str(caller().role).encode()
 
-        async def stream_node_id(_request: bytes, _context: object) -> AsyncIterator[bytes]:
-            for _ in range(3):
-                yield caller().node_id.encode()
+    async def stream_node_id(_request: bytes, _context: object) -> AsyncIterator[bytes]:
+        for _ in range(3):
+            yield caller().node_id.encode()
 
-        async def fail(_request: bytes, _context: object) -> bytes:
-            raise NoSuchNode("n1")
+    async def fail(_request: bytes, _context: object) -> bytes:
+        raise NoSuchNode("n1")
 
-        match handler_call_details.method:
-            case "/t/Stream":
-                return grpc.unary_stream_rpc_method_handler(stream_node_id)
-            case "/t/Raise":
-                return grpc.unary_unary_rpc_method_handler(fail)
-            case "/t/Absent" | "/skep.v1.Tunnel/OrderDial":
-                return None
-        return grpc.unary_unary_rpc_method_handler(get_role)
+    for path in ("/t/All", "/t/Nodes", "/t/Managers", "/t/Unlisted"):
+        server.add_method(RpcMethod(path), get_role)
+    server.add_method(RpcMethod("/t/Stream", has_response_stream=True), stream_node_id)
+    server.add_method(RpcMethod("/t/Raise"), fail)
 
 
 @dataclass
@@ -117,11 +116,7 @@ async def auth_server(root: Authority | None = None) -> AsyncIterator[AuthServer
     )
     tls = ServerTLS(credentials, trust)
     server = AuthServer(root, token, credentials, trust, members, interceptor, tls)
-    grpc_server = grpc.aio.server(interceptors=[interceptor], options=SERVER_OPTIONS)
-    grpc_server.add_generic_rpc_handlers([_Methods()])
-    server.address = f"127.0.0.1:{grpc_server.add_secure_port('127.0.0.1:0', tls.credentials())}"
-    await grpc_server.start()
-    try:
+    rpc_server = RpcServer(tls.get_context, interceptor.intercept)
+    _add_methods(rpc_server)
+    async with serve_on_loopback(rpc_server) as server.address:
         yield server
-    finally:
-        await grpc_server.stop(None)

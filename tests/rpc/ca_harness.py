@@ -11,7 +11,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 
-import grpc.aio
 from cryptography import x509
 from msgspec.structs import replace
 
@@ -34,14 +33,17 @@ from manager.loops.rotate_ca import RootRotationLoop
 from manager.rpc.auth import AuthInterceptor
 from manager.rpc.ca import CAService
 from pki.certificates import CertificateRole, Identity, load_certificate, new_csr
-from pki.channels import SERVER_OPTIONS, Credentials
+from pki.channels import Credentials
 from pki.join import derive_join_ca
 from pki.keys import key_to_pem, new_key
 from pki.tokens import parse_join_token
 from pki.trust import TrustStore
-from protos.skep.v1.ca_pb2_grpc import add_CAServicer_to_server
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import SmallCluster, small_cluster
+from tests.rpc.servers import (
+    serve_on_loopback,
+)
+from transport.server import RpcServer
 
 
 class CaCluster:
@@ -125,13 +127,10 @@ class CaServer:
         self._credentials = await self._managers.credentials(self.identity)
         self._tls = ServerTLS(self._credentials, trust)
         self._interceptor = AuthInterceptor(self.identity.cluster_id, self._managers, trust)
-        server = grpc.aio.server(interceptors=[self._interceptor], options=SERVER_OPTIONS)
+        server = RpcServer(self._tls.get_context, self._interceptor.intercept)
         leader = GrpcLeaderCA(lambda: self._credentials)
-        add_CAServicer_to_server(CAService(self._managers.env, self.leadership, leader), server)
-        port = server.add_secure_port("127.0.0.1:0", self._tls.credentials())
-        self.address = f"127.0.0.1:{port}"
-        await server.start()
-        stack.push_async_callback(server.stop, None)
+        server.add_service("skep.v1.CA", CAService(self._managers.env, self.leadership, leader))
+        self.address = await stack.enter_async_context(serve_on_loopback(server))
 
     async def sync(self) -> None:
         """Renew the certificate and update the trusted roots, as the manager's agent would."""

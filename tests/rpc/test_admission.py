@@ -5,6 +5,7 @@ import pytest
 from api.swarm_errors import InvalidJoinToken
 from manager.ports.outcomes import OutcomeUnknown
 from pki.certificates import CertificateRole
+from pki.channels import open_channel
 from pki.join_channel import open_join_channel
 from pki.trust import TrustStore
 from tests.rpc.auth_server import auth_server, call_method
@@ -13,7 +14,7 @@ from tests.rpc.auth_server import auth_server, call_method
 @pytest.mark.parametrize("is_connected", [False, True])
 async def test_token_rotated_during_a_join_is_an_invalid_token(is_connected):
     async def join(server):
-        async with open_join_channel(server.address, server.token) as channel:
+        async with open_join_channel(server.address, server.token, open_channel) as channel:
             if is_connected:
                 assert CertificateRole.JOIN == await call_method(channel)
             server.set_trust(TrustStore(server.trust.roots, ()))
@@ -27,5 +28,5 @@ async def test_token_rotated_during_a_join_is_an_invalid_token(is_connected):
 async def test_failure_with_a_valid_token_keeps_its_reason():
     async with auth_server() as server:
         with pytest.raises(OutcomeUnknown):
-            async with open_join_channel(server.address, server.token):
+            async with open_join_channel(server.address, server.token, open_channel):
                 raise OutcomeUnknown

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import asyncio
 
-import grpc.aio
 import pytest_asyncio
 
 from agent.adapters.dispatcher_client import GrpcDispatchers
 from api.errors import Unavailable
-from manager.adapters.tls import ServerTLS
-from pki.certificates import CertificateRole, Identity
-from pki.trust import TrustStore
-from protos.skep.v1.overlay_pb2_grpc import OverlayServicer, add_OverlayServicer_to_server
-from tests.authority import Authority
+from protos.skep.v1.overlay_pb2_grpc import OverlayServicer
+from tests.rpc.servers import (
+    build_open_server,
+    new_manager_credentials,
+    serve_on_loopback,
+)
 
 CALLS = {
     "drain": lambda dispatcher: dispatcher.wait_overlays_settled("session", 30, "task"),
@@ -38,23 +38,15 @@ class SilentManager(OverlayServicer):
 @pytest_asyncio.fixture(params=CALLS)
 async def pending(request):
     """Yield a dispatcher, and a task whose call the manager has received."""
-    authority, manager, server = Authority(), SilentManager(), grpc.aio.server()
-    root = authority.certificate
-    add_OverlayServicer_to_server(manager, server)
-    server_credentials = authority.issue(Identity("m1", CertificateRole.MANAGER, "c1")).credentials(
-        root
-    )
-    port = server.add_secure_port(
-        "127.0.0.1:0", ServerTLS(server_credentials, TrustStore((root,))).credentials()
-    )
-    await server.start()
-    credentials = authority.issue(Identity("w1", CertificateRole.WORKER, "c1")).credentials(root)
-    dispatcher = GrpcDispatchers().connect(f"127.0.0.1:{port}", credentials)
-    call = asyncio.create_task(CALLS[request.param](dispatcher))
-    await manager.is_called.wait()
-    yield dispatcher, call
-    await dispatcher.close()
-    await server.stop(None)
+    credentials, manager = new_manager_credentials(), SilentManager()
+    server = build_open_server(credentials)
+    server.add_service("skep.v1.Overlay", manager)
+    async with serve_on_loopback(server) as address:
+        dispatcher = GrpcDispatchers().connect(address, credentials)
+        call = asyncio.create_task(CALLS[request.param](dispatcher))
+        await manager.is_called.wait()
+        yield dispatcher, call
+        await dispatcher.close()
 
 
 async def test_closing_the_channel_fails_a_pending_call_as_unavailable(pending):

@@ -2,32 +2,39 @@
 
 from __future__ import annotations
 
-import grpc.aio
+import asyncio
+import socket
+from functools import partial
+
+import pytest
 
 from manager.adapters.manager_client import ManagerClient
+from pki.manager_channel import open_manager_channel
+from tests.fakes.small_cluster import until
+from tests.rpc.servers import build_open_server, new_manager_credentials
 
 
-async def test_name_is_resolved_again_after_a_lost_connection() -> None:
-    before, after = grpc.aio.server(), grpc.aio.server()
-    ports = [server.add_insecure_port("127.0.0.1:0") for server in (before, after)]
-    channels = []
+async def test_name_is_resolved_again_after_a_lost_connection(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    credentials, loop = new_manager_credentials(), asyncio.get_running_loop()
+    before, after = build_open_server(credentials), build_open_server(credentials)
+    channel = open_manager_channel("manager:2377", credentials)
+    client = ManagerClient(lambda _: channel)
 
-    def open_channel(_: str) -> grpc.aio.Channel:
-        channels.append(grpc.aio.insecure_channel(f"127.0.0.1:{ports[len(channels)]}"))
-        return channels[-1]
+    async def resolve(port: int, *_: object, **__: object) -> list[tuple[object, ...]]:
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port))]
 
-    client = ManagerClient(open_channel)
-    await before.start()
-    await after.start()
-    try:
-        await client.connect("manager")
-        await client.connect("manager")
-        await before.stop(None)
-        await channels[0].wait_for_state_change(grpc.ChannelConnectivity.READY)
+    async with after.serve("127.0.0.1:0") as new_port:
+        async with before.serve("127.0.0.1:0") as old_port:
+            monkeypatch.setattr(loop, "getaddrinfo", partial(resolve, old_port))
+            await client.connect("manager:2377")
+            await client.connect("manager:2377")
+            assert len(before.connections) == 1
+        monkeypatch.setattr(loop, "getaddrinfo", partial(resolve, new_port))
+        await until(lambda: not channel.connections)
 
-        await client.connect("manager")
+        await client.connect("manager:2377")
 
-        assert grpc.ChannelConnectivity.READY == channels[1].get_state()
-    finally:
+        assert len(after.connections) == 1
         await client.reset()
-        await after.stop(None)

@@ -1,50 +1,66 @@
-"""Keepalive pings detect a dead peer whose connection stays open but silent."""
+"""Pings detect a dead peer whose connection stays open, and tolerate a manager that is busy."""
 
 from __future__ import annotations
 
 import asyncio
+import ctypes
+import socket
+import struct
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass
 from typing import Any
 
-import grpc
-import grpc.aio
 import pytest
-import pytest_asyncio
 
-from manager.adapters.tls import ServerTLS
-from pki.certificates import CertificateRole, Identity
-from pki.channels import SERVER_OPTIONS, open_channel
-from pki.trust import TrustStore
-from tests.authority import Authority
+from api.errors import Unavailable
+from pki.channels import open_channel
+from pki.manager_channel import open_manager_channel
+from protos.errors import translate_rpc_errors
+from tests.rpc.servers import build_open_server, new_manager_credentials, serve_on_loopback
+from transport.methods import RpcMethod
 
 # The ping interval (1 or 2 s), the ping timeout (2 s), and a margin for a busy machine.
 _LIMIT_S = 6.5
+_SO_ATTACH_FILTER = 26
+_DROP_ALL = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))  # BPF: return 0
 
 
 class Relay:
-    """A TCP proxy that can stop forwarding without closing its connections."""
+    """A TCP proxy that can fail without closing its connections."""
 
-    def __init__(self, port: int) -> None:
-        self._port = port
+    def __init__(self, address: str) -> None:
+        self._host, _, self._port = address.partition(":")
         self._is_open = asyncio.Event()
         self._is_open.set()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._writers: list[asyncio.StreamWriter] = []
 
     def freeze(self) -> None:
-        """Stop forwarding."""
+        """Stop forwarding, like a process that hangs: the kernel still acknowledges packets."""
         self._is_open.clear()
 
+    def cut(self) -> None:
+        """Drop all packets, like a host without power."""
+        program = struct.pack("HP", 1, ctypes.addressof(_DROP_ALL))
+        for writer in self._writers:
+            writer.get_extra_info("socket").setsockopt(
+                socket.SOL_SOCKET, _SO_ATTACH_FILTER, program
+            )
+
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Proxy one connection to the port."""
-        upstream = await asyncio.open_connection("127.0.0.1", self._port)
-        for source, target in ((reader, upstream[1]), (upstream[0], writer)):
+        """Proxy one connection to the server."""
+        upstream_reader, upstream_writer = await asyncio.open_connection(self._host, self._port)
+        self._writers += [writer, upstream_writer]
+        for source, target in ((reader, upstream_writer), (upstream_reader, writer)):
             self._tasks.add(asyncio.create_task(self._forward(source, target)))
 
     def close(self) -> None:
-        """Stop all forwarding tasks."""
+        """Stop all forwarding tasks, and close the connections."""
         for task in self._tasks:
             task.cancel()
+        for writer in self._writers:
+            writer.transport.abort()
 
     async def _forward(self, source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
         with suppress(ConnectionError):
@@ -53,82 +69,78 @@ class Relay:
                 target.write(data)
 
 
-class EndlessStream(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # generic for mypy alone
-    """Sends one message and stays open; `ended` is set when the server cancels it."""
-
-    def __init__(self) -> None:
-        self.ended = asyncio.Event()
-
-    def service(self, handler_call_details: grpc.HandlerCallDetails) -> Any:
-        """Return the one method."""
-
-        async def stream(request: bytes, context: Any) -> AsyncIterator[bytes]:
-            try:
-                yield b"hello"
-                await asyncio.Event().wait()
-            finally:
-                self.ended.set()
-
-        return grpc.unary_stream_rpc_method_handler(stream)
-
-
+@dataclass
 class Harness:
-    """A client's stream from a server, through a relay."""
+    """A client's stream through a relay; `ended` is set when the server cancels the handler."""
 
-    def __init__(self, call: Any, relay: Relay, server: EndlessStream) -> None:
-        self.call = call
-        self.relay = relay
-        self.server = server
+    channel: Any
+    messages: AsyncIterator[bytes]
+    relay: Relay
+    ended: asyncio.Event
 
 
-@pytest_asyncio.fixture
-async def harness() -> AsyncIterator[Harness]:
+@asynccontextmanager
+async def open_stream(connect: Any) -> AsyncIterator[Harness]:
     """Yield a stream that has delivered its first message."""
-    authority, endless = Authority(), EndlessStream()
-    root = authority.certificate
-    node_credentials = authority.issue(Identity("m", CertificateRole.MANAGER, "c")).credentials(
-        root
-    )
+    credentials, ended = new_manager_credentials(), asyncio.Event()
+
+    async def stream(_request: bytes, _context: object) -> AsyncIterator[bytes]:
+        try:
+            yield b"hello"
+            await asyncio.Event().wait()
+        finally:
+            ended.set()
+
+    server = build_open_server(credentials)
+    server.add_method(RpcMethod("/t/Stream", has_response_stream=True), stream)
     async with AsyncExitStack() as stack:
-        server = grpc.aio.server(options=SERVER_OPTIONS)
-        server.add_generic_rpc_handlers((endless,))
-        credentials = ServerTLS(node_credentials, TrustStore((root,))).credentials()
-        relay = Relay(server.add_secure_port("127.0.0.1:0", credentials))
-        await server.start()
-        stack.push_async_callback(server.stop, None)
+        relay = Relay(await stack.enter_async_context(serve_on_loopback(server)))
         listener = await asyncio.start_server(relay.serve, "127.0.0.1", 0)
         stack.callback(relay.close)
         stack.callback(listener.close)
         port = listener.sockets[0].getsockname()[1]
-        channel = await stack.enter_async_context(
-            open_channel(f"127.0.0.1:{port}", node_credentials)
-        )
-        call = channel.unary_stream("/skep.v1.Test/Stream", None, None)(b"", wait_for_ready=True)
-        assert b"hello" == await call.read()
-        yield Harness(call, relay, endless)
+        channel = await stack.enter_async_context(connect(f"127.0.0.1:{port}", credentials))
+        messages = aiter(channel.unary_stream("/t/Stream")(b"", wait_for_ready=True))
+        assert await anext(messages) == b"hello"
+        yield Harness(channel, messages, relay, ended)
 
 
-async def test_manager_detects_a_dead_node(harness: Harness) -> None:
+async def test_manager_detects_a_dead_node() -> None:
     """The node's tasks can then be rescheduled long before its heartbeat times out."""
-    harness.relay.freeze()
+    async with open_stream(open_channel) as harness, asyncio.timeout(_LIMIT_S):
+        harness.relay.freeze()
 
-    async with asyncio.timeout(_LIMIT_S):
-        await harness.server.ended.wait()
-
-
-async def test_node_detects_a_dead_manager(harness: Harness) -> None:
-    harness.relay.freeze()
-
-    async with asyncio.timeout(_LIMIT_S):
-        with pytest.raises(grpc.aio.AioRpcError) as caught:
-            await harness.call.read()
-
-    assert grpc.StatusCode.UNAVAILABLE is caught.value.code()
+        await harness.ended.wait()
 
 
-async def test_idle_stream_stays_open_while_pings_succeed(harness: Harness) -> None:
-    with suppress(TimeoutError):
-        async with asyncio.timeout(_LIMIT_S):
-            await harness.server.ended.wait()
+async def test_node_detects_a_dead_manager_when_it_sends() -> None:
+    async with open_stream(open_channel) as harness, asyncio.timeout(_LIMIT_S):
+        harness.relay.cut()
 
-    assert not harness.server.ended.is_set()
+        heartbeat = harness.channel.unary_unary("/t/Heartbeat")(b"")
+
+        for pending in (anext(harness.messages), heartbeat):
+            with pytest.raises(Unavailable), translate_rpc_errors():
+                await pending
+
+
+async def test_managers_detect_each_others_dead_host() -> None:
+    async with open_stream(open_manager_channel) as harness, asyncio.timeout(_LIMIT_S):
+        harness.relay.cut()
+
+        await harness.ended.wait()
+        with pytest.raises(Unavailable, match="does not answer pings"):
+            await anext(harness.messages)
+
+
+async def test_idle_node_and_stalled_manager_keep_their_streams() -> None:
+    async with open_stream(open_channel) as node, open_stream(open_manager_channel) as manager:
+        manager.relay.freeze()
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_LIMIT_S):
+                await node.ended.wait()
+
+        assert not node.ended.is_set()
+        assert not manager.ended.is_set()
+        assert manager.channel.get_connection() is not None

@@ -11,7 +11,6 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 from typing import TypeVar
 
-import grpc.aio
 import pytest
 import pytest_asyncio
 
@@ -30,7 +29,6 @@ from api.types.nodes import NodeDescription, NodeRole
 from api.types.secrets import FileTarget, SecretReference, SecretSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
-from manager.adapters.tls import ServerTLS
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_object
 from manager.core.logs.selection import LogSelector
@@ -40,21 +38,19 @@ from manager.loops.agent_sessions import NoSession
 from manager.loops.log_broker import LogBroker, NobodyReads
 from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.overlays import OverlayLoop
-from manager.rpc.auth import AuthInterceptor
 from manager.rpc.dispatcher import DispatcherService
 from manager.rpc.logs import LogsService
 from manager.rpc.overlay import OverlayRpcService
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.core.orders import SubscriptionMessage
 from pki.certificates import CertificateRole, Identity
-from pki.channels import SERVER_OPTIONS
-from pki.trust import TrustStore
-from protos.skep.v1.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
-from protos.skep.v1.logs_pb2_grpc import add_LogsServicer_to_server
-from protos.skep.v1.overlay_pb2_grpc import add_OverlayServicer_to_server
 from tests.authority import Authority
 from tests.fakes.members import FakeNodeLookup
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.rpc.servers import (
+    build_server,
+    serve_on_loopback,
+)
 
 SECRET_DATA = b"correct horse battery staple"
 CLUSTER = "cluster1"
@@ -97,16 +93,13 @@ async def harness() -> AsyncIterator[Harness]:
         root = authority.certificate
         nodes = NodeBroker(cluster.sessions)
         broker = LogBroker(cluster.store, cluster.clock, nodes)
-        interceptor = AuthInterceptor(CLUSTER, members, TrustStore((root,)))
-        server = grpc.aio.server(interceptors=[interceptor], options=SERVER_OPTIONS)
-        _add_services(server, cluster, broker, nodes)
         credentials = authority.issue(Identity("m1", CertificateRole.MANAGER, CLUSTER)).credentials(
             root
         )
-        tls = ServerTLS(credentials, TrustStore((root,))).credentials()
-        address = f"127.0.0.1:{server.add_secure_port('127.0.0.1:0', tls)}"
-        await server.start()
-        stack.push_async_callback(server.stop, None)
+        server = build_server(
+            CLUSTER, credentials, members, _build_services(cluster, broker, nodes)
+        )
+        address = await stack.enter_async_context(serve_on_loopback(server))
         stolen = authority.issue(Identity("w2", CertificateRole.WORKER, CLUSTER)).credentials(root)
         thief = GrpcDispatchers().connect(address, stolen)
         stack.push_async_callback(thief.close)
@@ -126,21 +119,20 @@ async def _create_service_with_secret(cluster: ServiceCluster) -> str:
     return await cluster.create(ServiceSpec(Name="keeper", TaskTemplate=task))
 
 
-def _add_services(
-    server: grpc.aio.Server, cluster: ServiceCluster, broker: LogBroker, nodes: NodeBroker
-) -> None:
+def _build_services(
+    cluster: ServiceCluster, broker: LogBroker, nodes: NodeBroker
+) -> dict[str, object]:
     overlays = OverlayLoop(cluster.store, cluster.clock, cluster.sessions)
-    add_DispatcherServicer_to_server(
-        DispatcherService(lambda: cluster.sessions, lambda: cluster.dispatch, lambda: None), server
-    )
-    add_LogsServicer_to_server(LogsService(lambda: broker, lambda: nodes), server)
     keys = NetworkKeyLoop(cluster.store, cluster.clock, lambda: 0, lambda: bytes(32))
-    add_OverlayServicer_to_server(
-        OverlayRpcService(
+    return {
+        "skep.v1.Dispatcher": DispatcherService(
+            lambda: cluster.sessions, lambda: cluster.dispatch, lambda: None
+        ),
+        "skep.v1.Logs": LogsService(lambda: broker, lambda: nodes),
+        "skep.v1.Overlay": OverlayRpcService(
             lambda: overlays, lambda: keys, GatewayReports, cluster.store, cluster.clock
         ),
-        server,
-    )
+    }
 
 
 async def test_session_id_of_another_node_is_rejected(harness: Harness) -> None:

@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-import grpc.aio
 import pytest
 import pytest_asyncio
 from fastapi import APIRouter, Request
@@ -28,27 +27,28 @@ from api.http.principals import get_principal
 from api.ids import new_exec_id
 from api.types.nodes import NodeState, NodeStatus
 from api.types.tasks import ContainerStatus, TaskState, TaskStatus
-from manager.adapters.tls import ServerTLS
 from manager.core.objects.task import Task
 from manager.loops.agent_sessions import AgentSessions
-from manager.rpc.auth import AuthInterceptor
 from manager.tunnel import tunnels as tunnels_module
 from manager.tunnel.broker import NodeBroker
 from manager.tunnel.forwarder import TunnelForwarder
 from manager.tunnel.rpc import TunnelService, order_dial
 from manager.tunnel.tunnels import Tunnels
 from pki.certificates import CertificateRole, Identity
-from pki.channels import SERVER_OPTIONS, Credentials, open_channel
-from pki.trust import TrustStore
+from pki.channels import Credentials
+from pki.manager_channel import open_manager_channel
 from process.tasks import cancel
 from protos.skep.v1.tunnel_pb2 import RequestHead
-from protos.skep.v1.tunnel_pb2_grpc import add_TunnelServicer_to_server
 from tests.api.served import Client, serve, shut_write
 from tests.authority import Authority
 from tests.fakes.clock import FakeClock
 from tests.fakes.members import FakeNodeLookup
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until
 from tests.rpc.auth_server import auth_server
+from tests.rpc.servers import (
+    build_server,
+    serve_on_loopback,
+)
 from tests.unit.manager.loops.test_agent_sessions import ARRIVAL
 
 CLUSTER = "cluster1"
@@ -107,16 +107,11 @@ class Harness:
         await self.cluster.store.update(lambda tx: tx.tasks.create(task))
         self.sessions = AgentSessions("m1", self.cluster.store, FakeClock())
         self.broker = NodeBroker(self.sessions)
-        trust = TrustStore((self.authority.certificate,))
-        interceptor = AuthInterceptor(CLUSTER, FakeNodeLookup(), trust)
-        server = grpc.aio.server(interceptors=[interceptor], options=SERVER_OPTIONS)
-        tls = ServerTLS(self.credentials("m1"), trust).credentials()
-        self.address = f"127.0.0.1:{server.add_secure_port('127.0.0.1:0', tls)}"
+        server = build_server(CLUSTER, self.credentials("m1"), FakeNodeLookup(), {})
+        self.address = await self.stack.enter_async_context(serve_on_loopback(server))
         self.tunnels = Tunnels(self.address, partial(self.order_dial, "m1", self.address))
         service = TunnelService(self.tunnels, lambda: self.broker, IDLE_TIMEOUT_S)
-        add_TunnelServicer_to_server(service, server)
-        await server.start()
-        self.stack.push_async_callback(server.stop, None)
+        server.add_service("skep.v1.Tunnel", service)
         self.client = await self.serve_api("first")
 
     async def serve_api(self, name: str) -> Client:
@@ -133,7 +128,7 @@ class Harness:
         return issued.credentials(self.authority.certificate)
 
     async def order_dial(self, caller: str, leader: str, node_id: str, address: str) -> None:
-        connect = partial(open_channel, credentials=self.credentials(caller))
+        connect = partial(open_manager_channel, credentials=self.credentials(caller))
         await order_dial(lambda: leader, connect, node_id, address)
 
     async def start_node(

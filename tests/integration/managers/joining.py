@@ -9,6 +9,7 @@ from pki.certificates import new_csr
 from pki.channels import Credentials
 from pki.join_channel import open_join_channel
 from pki.keys import key_to_pem, new_key
+from pki.manager_channel import open_manager_channel
 from pki.tokens import parse_join_token
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
@@ -26,7 +27,7 @@ async def fetch_certificate(manager: ManagerProcess, text: str, through: Manager
     """Obtain a node certificate in the running event loop; return the node ID."""
     token = parse_join_token(text)
     key = new_key()
-    async with open_join_channel(through.address, token) as channel:
+    async with open_join_channel(through.address, token, open_manager_channel) as channel:
         request = IssueNodeCertificateRequest(signing_request=new_csr(key), token=text)
         issued = await CAStub(channel).IssueNodeCertificate(request, timeout=_TIMEOUT_S)
     credentials = Credentials(roots=issued.roots, chain=issued.chain, key=key_to_pem(key))

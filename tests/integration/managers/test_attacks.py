@@ -21,7 +21,7 @@ from manager.adapters.keys import Keys
 from manager.rpc.roles import ROLES_BY_METHOD
 from pki.certificate_files import CertificateFiles
 from pki.certificates import CertificateRole, Identity
-from pki.channels import MESSAGE_LIMIT_BYTES, Credentials, open_channel
+from pki.channels import Credentials, open_channel
 from pki.join import derive_join_credentials
 from pki.ssl_context import load_credentials
 from pki.tokens import parse_join_token
@@ -41,6 +41,7 @@ from protos.skep.v1 import (
 from tests.authority import DAY, Authority
 from tests.integration.managers.joining import get_certificate
 from tests.integration.managers.process import ManagerProcess, ManagerResponse, wait_until
+from transport.core.messages import MESSAGE_LIMIT_BYTES
 
 
 def all_rpc_methods() -> Iterator[str]:

@@ -25,7 +25,7 @@ from tests.manual.pages import example
 REPOSITORY = Path(__file__).parents[3]
 SOURCE = (
     "agent", "api", "client", "engine", "manager", "pki", "process", "protos", "registry",
-    "signatures", "vault", "packaging",
+    "signatures", "transport", "vault", "packaging",
     "pyproject.toml",
     "Makefile",
 )  # fmt: skip

@@ -17,10 +17,10 @@ from manager.core.store.watch import WatchFilter
 from manager.gateway.core.certificates import find_affected_services
 from manager.rpc.overlay import split_update
 from manager.secrets.rotate import rotate_secret_or_config
-from pki.channels import MESSAGE_LIMIT_BYTES
 from tests.fakes.acme import https_spec
 from tests.fakes.web_certificates import make_certificate
 from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
+from transport.core.messages import MESSAGE_LIMIT_BYTES
 
 
 async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():

@@ -1,0 +1,1 @@
+"""The managers' gRPC server and channels, on the event loop; see DESIGN.md."""

@@ -1,0 +1,45 @@
+"""The methods of gRPC services, from protobuf's descriptors.
+
+The generated `_pb2_grpc` modules describe the same, but import grpcio.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import cache
+from typing import Any
+
+from google.protobuf import descriptor_pool
+from google.protobuf.message_factory import GetMessageClass
+
+
+@dataclass(frozen=True, slots=True)
+class RpcMethod:
+    """A method's full name, its kind, and the coding of its messages; by default they are bytes."""
+
+    path: str
+    has_request_stream: bool = False
+    has_response_stream: bool = False
+    encode_request: Callable[[Any], bytes] = bytes
+    decode_request: Callable[[bytes], Any] = bytes
+    encode_response: Callable[[Any], bytes] = bytes
+    decode_response: Callable[[bytes], Any] = bytes
+
+
+@cache
+def find_methods(service: str) -> Mapping[str, RpcMethod]:
+    """Return the methods of a service such as `skep.v1.Raft`, whose `_pb2` module is imported."""
+    methods = {}
+    for method in descriptor_pool.Default().FindServiceByName(service).methods:
+        request, response = GetMessageClass(method.input_type), GetMessageClass(method.output_type)
+        methods[method.name] = RpcMethod(
+            f"/{service}/{method.name}",
+            method.client_streaming,
+            method.server_streaming,
+            request.SerializeToString,
+            request.FromString,
+            response.SerializeToString,
+            response.FromString,
+        )
+    return methods

@@ -1,0 +1,268 @@
+"""A gRPC server over TLS. Each call runs its handler in a task, which ends with the call.
+
+A handler takes the request, or an async iterator of requests, and the `ServerCall`. It returns the
+response, or is an async generator of responses. A SkepError becomes the call's status.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import AsyncIterator, Callable
+from contextlib import aclosing, asynccontextmanager, suppress
+from typing import Any, Final
+
+import structlog
+from google.protobuf.message import DecodeError
+
+from api.errors import Expired, Internal, InvalidArgument, SkepError, Unsupported
+from process.notifier import Notifier
+from transport.call import Call
+from transport.connection import Connection
+from transport.core.frames import ErrorCode, Http2Error
+from transport.core.http2 import Http2Connection
+from transport.core.messages import pack_message
+from transport.core.metadata import (
+    OK_TRAILERS,
+    RESPONSE_HEADERS,
+    encode_error_trailers,
+    parse_timeout,
+)
+from transport.listener import TlsListener, bind
+from transport.methods import RpcMethod, find_methods
+
+log = structlog.get_logger(__name__)
+
+# The timeout is short: a node wrongly considered dead still has a grace period to reconnect,
+# whereas slow detection delays the rescheduling of a dead node's tasks. With many connections the
+# interval grows, until the nodes' heartbeats make pings unnecessary.
+_PING_INTERVAL_S: Final = 1.0
+_PING_TIMEOUT_S: Final = 1.2
+_MAX_PINGS_PER_S: Final = 200
+_CLEAN_UP_TIMEOUT_S: Final = 2.0
+
+Handler = Callable[[Any, "ServerCall"], Any]
+
+
+class RpcServer:
+    """Serves methods to the clients that the TLS context accepts.
+
+    get_context:  returns the TLS configuration for a new connection.
+    authorize:    runs in a call's task before the request is read; a SkepError refuses the call.
+    """
+
+    def __init__(
+        self, get_context: Callable[[], ssl.SSLContext], authorize: Callable[[ServerCall], None]
+    ) -> None:
+        self.authorize = authorize
+        self.handlers: dict[str, tuple[RpcMethod, Handler]] = {}
+        self.connections: set[ServerConnection] = set()
+        self._get_context = get_context
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._idle = Notifier()
+
+    def add_method(self, method: RpcMethod, handler: Handler) -> None:
+        """Serve one method."""
+        self.handlers[method.path] = (method, handler)
+
+    def add_service(self, service: str, servicer: object) -> None:
+        """Serve a service such as `skep.v1.Raft` with the servicer's methods of the same names."""
+        for name, method in find_methods(service).items():
+            self.add_method(method, getattr(servicer, name))
+
+    @asynccontextmanager
+    async def serve(self, address: str, grace_s: float = 0) -> AsyncIterator[int]:
+        """Serve on host:port while the block runs, and yield the port. Errors: OSError.
+
+        grace_s:  how long calls may continue after the block, before they are cancelled.
+        """
+        sockets = await bind(address)
+        listener = TlsListener(sockets, self._get_context, self._accept, self.connections.__len__)
+        try:
+            yield sockets[0].getsockname()[1]
+        finally:
+            listener.close()
+            await self._stop(grace_s)
+
+    def supervise(self, task: asyncio.Task[None]) -> None:
+        """Keep a call's task until it is done, so that the server can wait for it."""
+        self._tasks.add(task)
+        task.add_done_callback(self._on_task_done)
+
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
+        self._tasks.remove(task)
+        if not self._tasks:
+            self._idle.notify()
+
+    def _accept(self, tls_socket: ssl.SSLSocket) -> None:
+        self.connections.add(ServerConnection(tls_socket, self))
+
+    async def _stop(self, grace_s: float) -> None:
+        try:
+            for connection in self.connections:
+                connection.http2.go_away()
+                connection.schedule_flush()
+            await self._wait_idle(grace_s)
+        finally:
+            for connection in list(self.connections):
+                connection.flush()
+                connection.close("the server stops")
+        await self._wait_idle(_CLEAN_UP_TIMEOUT_S)
+
+    async def _wait_idle(self, timeout_s: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._idle.wait_for(lambda: not self._tasks)
+
+
+class ServerConnection(Connection["ServerCall"]):
+    """A client's connection. `authorize` may keep its findings about the client in `peer`."""
+
+    __slots__ = ("peer", "peer_host", "server")
+
+    def __init__(self, tls_socket: ssl.SSLSocket, server: RpcServer) -> None:
+        self.server = server
+        self.peer: Any = None
+        self.peer_host = ""
+        with suppress(OSError):  # the first read notices a connection that was reset
+            self.peer_host = tls_socket.getpeername()[0].removeprefix("::ffff:")
+        super().__init__(tls_socket, Http2Connection(self._accept_call))
+
+    def get_ping_interval_s(self) -> float:
+        """Return an interval that limits the rate of pings over all connections."""
+        return max(_PING_INTERVAL_S, len(self.server.connections) / _MAX_PINGS_PER_S)
+
+    def get_ping_timeout_s(self) -> float:
+        """Return the server's timeout."""
+        return _PING_TIMEOUT_S
+
+    def on_received(self) -> None:
+        """Do nothing: each call reacts to its own frames."""
+
+    def on_violation(self, error: Http2Error) -> None:
+        """Log the violation, and close the connection."""
+        log.warning("rpc.protocol_violated", peer=self.peer_host, reason=str(error))
+        super().on_violation(error)
+
+    def on_closed(self, reason: str) -> None:
+        """Remove the connection from the server."""
+        log.debug("rpc.connection_closed", peer=self.peer_host, reason=reason)
+        self.server.connections.discard(self)
+
+    def _accept_call(self) -> ServerCall:
+        return ServerCall(self)
+
+
+class ServerCall(Call):
+    """A call at the server, and the async iterator of its requests."""
+
+    __slots__ = ("_has_sent_headers", "_method", "_task")
+
+    connection: ServerConnection
+    _method: RpcMethod
+
+    def __init__(self, connection: ServerConnection) -> None:
+        super().__init__()
+        self.connection = connection
+        self._task: asyncio.Task[None] | None = None
+        self._has_sent_headers = False
+
+    @property
+    def path(self) -> str:
+        """The full name of the method, such as `/skep.v1.Raft/Step`."""
+        return self.headers.get(":path", "") if self.headers else ""
+
+    def __aiter__(self) -> ServerCall:
+        return self
+
+    async def __anext__(self) -> Any:
+        if (message := await self._read_message()) is None:
+            raise StopAsyncIteration
+        return self._method.decode_request(message)
+
+    def on_change(self) -> None:
+        """Start the handler, wake it, or cancel it if the stream was reset."""
+        if self.reset_code is not None:
+            self._cancel()
+        elif self._task is None:
+            self._task = self.connection.loop.create_task(self._run(), name="rpc")
+            self.connection.server.supervise(self._task)
+        else:
+            self._wake_reader()
+
+    def on_connection_lost(self, reason: str) -> None:
+        """Cancel the handler."""
+        del reason
+        self._cancel()
+
+    async def _run(self) -> None:
+        error: SkepError | None = Internal("the handler was cancelled")
+        try:
+            await self._run_handler()
+            error = None
+        except SkepError as refusal:
+            self._finish(refusal)
+        except DecodeError:
+            self._finish(InvalidArgument(f"a request of {self.path} is malformed"))
+        except Exception:
+            log.exception("rpc.failed", method=self.path)
+            self._finish(Internal(f"{self.path} failed; see the manager's log"))
+        finally:
+            self._finish(error)
+            self._task = None
+
+    async def _run_handler(self) -> None:
+        server = self.connection.server
+        if (entry := server.handlers.get(self.path)) is None:
+            raise Unsupported(f"the manager has no method {self.path[:100]!r}")
+        self._method, handler = entry
+        server.authorize(self)
+        if (timeout_s := parse_timeout(self.headers or {})) is not None:
+            self._timer = self.connection.loop.call_later(timeout_s, self._expire)
+        result = handler(self if self._method.has_request_stream else await self._read(), self)
+        if not self._method.has_response_stream:
+            await self._send(await result)
+            return
+        async with aclosing(result):
+            async for response in result:
+                await self._send(response)
+                del response  # the stream may now be idle for days
+
+    async def _read(self) -> Any:
+        """Return the request of a method that takes exactly one."""
+        if (message := self._take_message()) is None:
+            if (message := await self._read_message()) is None:
+                raise InvalidArgument(f"the call of {self.path} has no request")
+            # The client chooses the delay, and may have lost its rights meanwhile.
+            self.connection.server.authorize(self)
+        return self._method.decode_request(message)
+
+    async def _send(self, response: Any) -> None:
+        data = pack_message(self._method.encode_response(response))
+        if self._failure is not None:
+            raise self._failure
+        if not self._has_sent_headers:
+            self._has_sent_headers = True
+            self.connection.http2.send_headers(self, RESPONSE_HEADERS)
+        await self._write_data(data)
+
+    def _finish(self, error: SkepError | None) -> None:
+        """Send the status, unless the call has ended."""
+        http2 = self.connection.http2
+        if self.id in http2.streams:
+            block = OK_TRAILERS if error is None else encode_error_trailers(error)
+            block = block if self._has_sent_headers else RESPONSE_HEADERS + block
+            http2.send_headers(self, block, is_last=True)
+            http2.reset(self, ErrorCode.NO_ERROR)  # stops a client that is still sending
+            self.connection.schedule_flush()
+            self._end(asyncio.CancelledError())
+
+    def _expire(self) -> None:
+        self._finish(Expired("Deadline Exceeded"))
+        self._cancel()
+
+    def _cancel(self) -> None:
+        task, self._task = self._task, None
+        if task is not None:
+            task.cancel()
+        self._end(asyncio.CancelledError())
