@@ -43,7 +43,7 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.overlays import OverlayLoop
-from manager.rpc.overlay import split_update
+from manager.rpc.overlay_messages import split_update
 from process.clock import SystemClock
 from protos.overlay import from_wire
 from protos.skep.v1 import overlay_pb2 as wire

@@ -30,7 +30,7 @@ def to_wire(update: OverlayUpdate) -> overlay_pb2.OverlayMessage:
     """Convert an overlay update to a message."""
     return overlay_pb2.OverlayMessage(
         complete=update.is_complete,
-        networks=map(_change_to_wire, update.networks),
+        networks=map(change_to_wire, update.networks),
         sequence=update.sequence,
         keys=None if update.keys is None else _keys_to_wire(update.keys),
     )
@@ -71,7 +71,8 @@ def report_from_wire(request: overlay_pb2.ReportRequest) -> GatewayReport:
         raise Unsupported(f"cannot decode a gateway report: {error}") from error
 
 
-def _change_to_wire(change: NetworkUpdate) -> overlay_pb2.NetworkChange:
+def change_to_wire(change: NetworkUpdate) -> overlay_pb2.NetworkChange:
+    """Convert the update of one network to a message."""
     return overlay_pb2.NetworkChange(
         network_id=change.network_id,
         gone=change.is_gone,

@@ -65,7 +65,7 @@ class TargetsChange(Struct, frozen=True, kw_only=True):
         return updated
 
 
-class NetworkUpdate(Struct, frozen=True, kw_only=True):
+class NetworkUpdate(Struct, frozen=True, kw_only=True, weakref=True):
     """An update of one network: full if `network` is set, a deletion if `is_gone` is set.
 
     `targets` holds changes to otherwise unchanged services; apply it after `services`.

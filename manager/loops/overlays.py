@@ -3,31 +3,34 @@
 Each node watches one stream of updates, and confirms each update by its sequence number once it is
 applied. A change has *settled* when all nodes have confirmed it. A *target* is a task that receives
 a service's traffic; its weight determines the split between stable and canary tasks.
+
+Changes are sent in *rounds*. A round updates each changed network once, and then wakes the streams
+of its nodes, a few at a time. Changes that arrive meanwhile share the next round, so the number of
+messages to a node falls as the cluster grows.
 """
 
 from __future__ import annotations
 
-import asyncio
+from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Iterable, Mapping
 
-from api.errors import SkepError
 from api.types.overlay import OverlayUpdate
 from manager.core.dispatcher.node_status import is_awaited
+from manager.core.dispatcher.overlay_assignments import OverlayAssignments
+from manager.core.dispatcher.overlay_networks import OverlayNetworks
 from manager.core.dispatcher.overlays import (
     DirtySet,
-    OverlayAssignments,
-    find_dirty_for_gateway,
+    find_all_dirty,
     find_dirty_for_node,
     find_dirty_for_service,
     find_dirty_for_task,
 )
-from manager.core.network_keys import get_keyring, is_encrypted
+from manager.core.network_keys import get_keyring
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.view import is_up
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
@@ -44,16 +47,21 @@ from manager.core.store.tables import (
 from manager.core.store.watch import WatchFilter
 from manager.gateway.core.certificates import find_affected_services
 from manager.gateway.drain import DrainTracker
-from manager.loops.agent_sessions import AgentSessions
+from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.loops.controller import NEVER, run_controller
+from manager.loops.overlay_outbox import OpenRounds, Outbox
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from process.notifier import Notifier
-from process.tasks import race
+from process.tasks import race, wait_first
+from process.time_slice import TimeSlice
 
-# Allowance for a committed change to reach the nodes' outboxes.
+# Allowance for a committed change to reach this loop.
 _QUEUE_DELAY_S = 0.01
 _POLL_S = 0.05
+# Each woken stream costs a message and a confirmation. A round of 10,000 nodes takes 3 s.
+_WAKES_PER_INTERVAL = 32
+_WAKE_INTERVAL_S = 0.01
 
 
 class OverlayLoop:
@@ -63,59 +71,62 @@ class OverlayLoop:
         self._store = store
         self._clock = clock
         self._sessions = sessions
-        self._outboxes: dict[str, _Outbox] = {}
         self._ingress_id = ""
-        self.drains = DrainTracker(store, clock, self._has_requests_in_flight)
+        self._networks = OverlayNetworks()
+        self._has_read_store = False
+        self._outboxes: dict[str, Outbox] = {}
+        self._open_rounds = OpenRounds()
+        self._round_due = Notifier()
+        self._last_round = 0
+        self._next_round: _Round | None = None
+        self._nodes_without_stream: set[str] = set()
+        self._awaited_nodes: set[str] = set()
+        self._draining_counts: Counter[str] = Counter()
+        self.drains = DrainTracker(store, clock, self._draining_counts.__contains__)
 
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
         tables = TASKS, SERVICES, NETWORKS, NODES, CLUSTERS, SECRETS, CERTIFICATES, ACME_ACCOUNTS
-        await run_controller(
-            self, self._store, self._clock, *(WatchFilter(table) for table in tables)
+        filters = (WatchFilter(table) for table in tables)
+        await wait_first(
+            run_controller(self, self._store, self._clock, *filters), self._run_rounds()
         )
 
     def resync(self, view: View) -> None:
-        """Request a full sync of every node, since changes may have been missed."""
-        ingress = [network.id for network in view.networks if network.spec.Ingress]
-        self._ingress_id = ingress[0] if ingress else ""
-        for outbox in self._outboxes.values():
-            outbox.request_full_sync()
+        """Let the next round read everything, since changes may have been missed."""
+        ingress_ids = (network.id for network in view.networks.scan() if network.spec.Ingress)
+        self._ingress_id = next(ingress_ids, "")
+        self._nodes_without_stream = {node.id for node in view.nodes.scan()}
+        self._nodes_without_stream.difference_update(self._outboxes)
+        self._awaited_nodes = {node.id for node in view.nodes.scan() if is_awaited(node)}
+        self._open_round().is_resync = True
 
     def on_event(self, event: StoreEvent) -> None:
-        """Queue a change for the nodes that need it."""
-        if not isinstance(event.object, Task):
-            for affected in find_affected_services(self._store.view(), event):
-                self._enqueue(find_dirty_for_service(affected, self._ingress_id))
+        """Queue a change for the next round."""
+        is_deleted = event.action is Action.REMOVE
         match event.object:
             case Task() as task:
-                is_deleted = event.action is Action.REMOVE
-                self._enqueue(
-                    find_dirty_for_task(event.old, task, is_deleted=is_deleted), task.node_id
-                )
+                dirty = find_dirty_for_task(event.old, task, is_deleted=is_deleted)
+                self._enqueue(dirty, task.node_id)
+                return
             case Service() as service:
-                self._enqueue(find_dirty_for_service(service, self._ingress_id))
-                if event.old is not None:
-                    self._enqueue(find_dirty_for_service(event.old, self._ingress_id))
+                for version in filter(None, (event.old, service)):
+                    self._enqueue(find_dirty_for_service(version, self._ingress_id))
             case Network() as network:
                 if network.spec.Ingress:
-                    self.resync(self._store.view())
-                else:
-                    self._enqueue({network.id: DirtySet()})
+                    self._ingress_id = "" if is_deleted else network.id
+                self._enqueue({network.id: DirtySet()})
             case Node() as node:
-                is_deleted = event.action is Action.REMOVE
-                old_node, new_node = (node, None) if is_deleted else (event.old, node)
-                self._enqueue(find_dirty_for_gateway(old_node, new_node), node.id)
-                self._on_node_event(None if is_deleted else event.old, node)
+                old, new = (node, None) if is_deleted else (event.old, node)
+                self._record_node(node.id, new)
+                self._enqueue(find_dirty_for_node(self._store.view(), old, new), node.id)
             case Cluster() as cluster if get_keyring(cluster) != get_keyring(event.old):
-                networks = self._store.view().networks
-                self._enqueue(
-                    {network.id: DirtySet() for network in networks if is_encrypted(network)}
-                )
+                self._open_round().node_ids.update(self._outboxes)
+        for affected in find_affected_services(self._store.view(), event):
+            self._enqueue(find_dirty_for_service(affected, self._ingress_id))
 
     async def reconcile(self) -> float:
-        """Wake the streams that have pending updates."""
-        for outbox in self._outboxes.values():
-            outbox.wake()
+        """Do nothing: rounds have a task of their own, so that they never hold up the events."""
         return NEVER
 
     def check_session(self, node_id: str, session_id: str) -> None:
@@ -132,11 +143,8 @@ class OverlayLoop:
         """
         self._sessions.attach(node_id, session_id)
         if (outbox := self._outboxes.get(node_id)) is not None:
-            outbox.draining = frozenset(draining)
+            self._set_draining(outbox, frozenset(draining))
             outbox.confirm(sequence)
-
-    def _has_requests_in_flight(self, task_id: str) -> bool:
-        return any(task_id in outbox.draining for outbox in self._outboxes.values())
 
     async def wait_settled(self, node_id: str, session_id: str, timeout_s: float) -> bool:
         """Wait until all nodes have confirmed the current state; return False on timeout.
@@ -149,21 +157,15 @@ class OverlayLoop:
 
     async def wait_confirmed(self) -> None:
         """Wait, without a timeout, until all nodes have confirmed the current state."""
-        # Let changes that were just committed reach the outboxes first.
         await self._clock.sleep(_QUEUE_DELAY_S)
-        node_ids = [node.id for node in self._store.view().nodes]
-        await asyncio.gather(*(self._wait_node_confirmed(node_id) for node_id in node_ids))
-
-    async def _wait_node_confirmed(self, node_id: str) -> None:
-        # A node without a stream keeps routing traffic by its old state. So also wait for nodes
-        # that have yet to register with a new leader or to reconnect, unless they are marked down.
+        round_number = self._last_round
         while True:
-            node = self._store.view().nodes.get(node_id)
-            is_reconnecting = node is not None and is_awaited(node)
-            outbox = None if is_reconnecting else self._outboxes.get(node_id)
-            if outbox is not None and await outbox.wait_confirmed():
-                return
-            if not is_reconnecting and not self._sessions.has(node_id):
+            await self._open_rounds.wait_closed(round_number)
+            # A node without a stream keeps routing traffic by its old state. So also wait for nodes
+            # that have yet to register with a new leader or to reconnect, unless they are down.
+            if not self._awaited_nodes and not any(
+                map(self._sessions.has, self._nodes_without_stream)
+            ):
                 return
             await self._clock.sleep(_POLL_S)
 
@@ -176,128 +178,111 @@ class OverlayLoop:
 
         Errors:  NoSession when the session ends; NotLeader when leadership is lost.
         """
-        outbox = _Outbox()
+        assignments = OverlayAssignments(node_id, supports_target_deltas=supports_target_deltas)
+        outbox = Outbox(assignments, self._open_rounds)
         self._sessions.attach(node_id, session_id, outbox.close)
+        self._remove_outbox(node_id)
         self._outboxes[node_id] = outbox
+        self._nodes_without_stream.discard(node_id)
         try:
+            self._networks.subscribe(node_id, self._store.view())
+            if self._has_read_store:
+                outbox.wake(0)  # the node may have missed any round
             while True:
-                outbox.assignments = OverlayAssignments(
-                    node_id, supports_target_deltas=supports_target_deltas
-                )
-                yield outbox.next_update({}, self._store.view(), is_complete=True)
-                while (dirty := await outbox.next_batch()) is not None:
-                    update = outbox.next_update(dirty, self._store.view())
-                    if update.networks or update.keys is not None:
-                        yield update
+                await outbox.wait_woken()
+                if (update := outbox.take_update(self._networks, self._store.view())) is not None:
+                    yield update
+                del update  # an idle stream must not keep an outdated copy of a network
         finally:
-            outbox.end()
             if self._outboxes.get(node_id) is outbox:
-                del self._outboxes[node_id]
+                self._remove_outbox(node_id)
+
+    def _remove_outbox(self, node_id: str) -> None:
+        if (outbox := self._outboxes.pop(node_id, None)) is not None:
+            outbox.close(NoSession())
+            self._set_draining(outbox, frozenset())
+            self._networks.unsubscribe(node_id)
+            self._record_node(node_id, self._store.view().nodes.get(node_id))
+
+    def _set_draining(self, outbox: Outbox, task_ids: frozenset[str]) -> None:
+        if task_ids != outbox.draining:
+            self._draining_counts.update(task_ids)
+            self._draining_counts -= Counter(outbox.draining)
+            outbox.draining = task_ids
+
+    def _record_node(self, node_id: str, node: Node | None) -> None:
+        self._awaited_nodes.discard(node_id)
+        self._nodes_without_stream.discard(node_id)
+        if node is not None and is_awaited(node):
+            self._awaited_nodes.add(node_id)
+        if node is not None and node_id not in self._outboxes:
+            self._nodes_without_stream.add(node_id)
 
     def _enqueue(self, dirty: Mapping[str, DirtySet], node_id: str = "") -> None:
-        if not dirty:
-            return
-        for outbox_node_id, outbox in self._outboxes.items():
-            outbox.add(dirty, is_affected_node=outbox_node_id == node_id)
+        if dirty:
+            next_round = self._open_round()
+            next_round.add(dirty)
+            next_round.node_ids.add(node_id)
 
-    def _on_node_event(self, old: Node | None, node: Node) -> None:
-        has_moved = old is None or (
-            old.data_path_address != node.data_path_address or old.networks != node.networks
-        )
-        if not has_moved and is_up(old) is is_up(node):
-            return
-        dirty = find_dirty_for_node(self._store.view(), node, has_moved=has_moved)
-        if self._ingress_id and has_moved:
-            dirty.setdefault(self._ingress_id, DirtySet()).members.add(node.id)
-        self._enqueue(dirty, node.id)
+    def _open_round(self) -> _Round:
+        """Return the round that collects changes."""
+        if self._next_round is None:
+            self._last_round += 1
+            self._next_round = _Round(self._last_round)
+            self._open_rounds.hold(self._last_round)
+            self._round_due.notify()
+        return self._next_round
+
+    async def _run_rounds(self) -> None:
+        while True:
+            await self._round_due.wait_for(lambda: self._next_round is not None)
+            current, self._next_round = self._open_round(), None
+            try:
+                await self._wake(await self._refresh(current), current.number)
+            finally:
+                self._open_rounds.release(current.number)
+
+    async def _refresh(self, current: _Round) -> set[str]:
+        """Update the networks and the subscriptions; return the nodes that may have news."""
+        view, time_slice = self._store.view(), TimeSlice()
+        if current.is_resync:
+            for network_id, feeds in self._networks.feeds.items():
+                current.dirty[network_id].add(feeds.list_ids())
+                await time_slice.yield_if_over()
+            for dirty in find_all_dirty(view, self._ingress_id):
+                current.add(dirty)
+                await time_slice.yield_if_over()
+        node_ids: set[str] = set()
+        for network_id, dirty_set in current.dirty.items():
+            for readers in self._networks.refresh(view, network_id, dirty_set):
+                node_ids.update(readers)
+                await time_slice.yield_if_over()
+        if current.is_resync:
+            self._has_read_store = True
+            current.node_ids.update(self._outboxes)
+        for node_id in current.node_ids:
+            if node_id in self._outboxes:
+                self._networks.subscribe(node_id, self._store.view())
+                await time_slice.yield_if_over()
+        return node_ids | current.node_ids
+
+    async def _wake(self, node_ids: Iterable[str], round_number: int) -> None:
+        outboxes = filter(None, map(self._outboxes.get, node_ids))
+        for count, outbox in enumerate(outboxes, start=1):
+            outbox.wake(round_number)
+            if count % _WAKES_PER_INTERVAL == 0:
+                await self._clock.sleep(_WAKE_INTERVAL_S)
 
 
-class _Outbox:
-    """The objects that have changed since the last update on one stream.
+class _Round:
+    """The changes for one round: dirty objects by network id, and the nodes that they are on."""
 
-    assignments:  the state that was sent to the node so far, against which updates are computed.
-    """
+    def __init__(self, number: int) -> None:
+        self.number = number
+        self.dirty: defaultdict[str, DirtySet] = defaultdict(DirtySet)
+        self.node_ids: set[str] = set()
+        self.is_resync = False
 
-    def __init__(self) -> None:
-        self.assignments: OverlayAssignments | None = None
-        self.draining: frozenset[str] = frozenset()
-        self._dirty: dict[str, DirtySet] = {}
-        self._needs_full_sync = False
-        self._close_reason: SkepError | None = None
-        self._woken = asyncio.Event()
-        self._sent_sequence = 0
-        self._confirmed_sequence = 0
-        self._enqueued_count = 0
-        self._dequeued_count = 0
-        self._has_ended = False
-        self._changed = Notifier()
-
-    def next_update(
-        self, dirty: Mapping[str, DirtySet], view: View, *, is_complete: bool = False
-    ) -> OverlayUpdate:
-        """Compute the node's update for the dirty objects, and assign it a sequence number."""
-        assert self.assignments is not None
-        changes = self.assignments.compute_updates(dirty, view)
-        keys = self.assignments.take_changed_keys(view)
-        if changes or keys is not None or is_complete:
-            self._sent_sequence += 1
-        self._changed.notify()
-        return OverlayUpdate(
-            networks=tuple(changes),
-            keys=keys,
-            is_complete=is_complete,
-            sequence=self._sent_sequence,
-        )
-
-    def confirm(self, sequence: int) -> None:
-        """Record that the node has applied all updates up to `sequence`."""
-        self._confirmed_sequence = max(self._confirmed_sequence, sequence)
-        self._changed.notify()
-
-    def end(self) -> None:
-        """Record that the stream has ended."""
-        self._has_ended = True
-        self._changed.notify()
-
-    async def wait_confirmed(self) -> bool:
-        """Wait until the node has confirmed all updates queued so far; False if its stream ends."""
-        enqueued_count = self._enqueued_count
-        while not self._sent_sequence and not self._has_ended:
-            await self._changed.wait()
-        while self._dequeued_count < enqueued_count and not self._has_ended:
-            await self._changed.wait()
-        sent_sequence = self._sent_sequence
-        while self._confirmed_sequence < sent_sequence and not self._has_ended:
-            await self._changed.wait()
-        return not self._has_ended
-
-    def add(self, dirty: Mapping[str, DirtySet], *, is_affected_node: bool) -> None:
+    def add(self, dirty: Mapping[str, DirtySet]) -> None:
         for network_id, objects in dirty.items():
-            if is_affected_node or (
-                self.assignments is not None and self.assignments.has(network_id)
-            ):
-                self._dirty.setdefault(network_id, DirtySet()).add(objects)
-                self._enqueued_count += 1
-
-    def request_full_sync(self) -> None:
-        self._needs_full_sync = True
-        self._enqueued_count += 1
-
-    def wake(self) -> None:
-        if self._dequeued_count < self._enqueued_count:
-            self._woken.set()
-
-    def close(self, reason: SkepError) -> None:
-        self._close_reason = reason
-        self._woken.set()
-
-    async def next_batch(self) -> dict[str, DirtySet] | None:
-        """Wait for dirty objects; None means a full sync. Raises when the session ends."""
-        await self._woken.wait()
-        self._woken.clear()
-        if self._close_reason is not None:
-            raise self._close_reason
-        dirty, self._dirty = self._dirty, {}
-        needs_full_sync, self._needs_full_sync = self._needs_full_sync, False
-        self._dequeued_count = self._enqueued_count
-        return None if needs_full_sync else dirty
+            self.dirty[network_id].add(objects)

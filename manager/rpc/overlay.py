@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from itertools import chain
+from collections.abc import AsyncIterator, Callable
 
-from msgspec.structs import replace
-
-from api.types.overlay import AttachmentAddresses, NetworkUpdate, OverlayService, OverlayUpdate
+from api.types.overlay import AttachmentAddresses
 from manager.cluster.attachments import AttachmentRequest, attach, prune_attachments
 from manager.core.cluster_network import network_to_api
 from manager.gateway.core.reports import GatewayReports
@@ -15,16 +12,14 @@ from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.overlays import OverlayLoop
 from manager.ports.outcomes import NotLeader
 from manager.rpc.auth import caller
+from manager.rpc.overlay_messages import split_update
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
-from protos.overlay import attachment_to_wire, report_from_wire, to_wire
+from process.time_slice import TimeSlice
+from protos.overlay import attachment_to_wire, report_from_wire
 from protos.skep.v1 import overlay_pb2 as wire
 from transport.server import ServerCall
 
-# Members and services per message, which keeps it well below gRPC's limit.
-_ITEMS_PER_MESSAGE = 2000
-# When sizing a message, this many bytes of certificates count as one item.
-_CERTIFICATE_BYTES_PER_ITEM = 500
 # Upper limit of the timeout that a caller of `Settled` may request.
 _MAX_WAIT_S = 30.0
 
@@ -58,8 +53,12 @@ class OverlayRpcService:
             caller().node_id, request.session_id, supports_target_deltas=request.takes_targets
         )
         async for update in changes:
+            time_slice = TimeSlice()
             for message in split_update(update):
                 yield message
+                del message
+                await time_slice.yield_if_over()
+            del update  # an idle stream must keep neither
 
     async def Confirm(
         self, request: wire.ConfirmRequest, context: ServerCall
@@ -142,84 +141,3 @@ class OverlayRpcService:
         if loop is None:
             raise NotLeader
         return loop
-
-
-def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
-    """Split an update into messages; the last message has the keys and the sequence number."""
-    batches = [*_split_changes(update.networks)]
-    for number, batch in enumerate(batches, start=1):
-        is_last = number == len(batches)
-        message = to_wire(
-            OverlayUpdate(
-                is_complete=update.is_complete and number == 1,
-                networks=tuple(batch),
-                sequence=update.sequence if is_last else update.sequence - 1,
-                keys=update.keys if is_last else None,
-            )
-        )
-        message.has_more = not is_last
-        yield message
-
-
-def _split_changes(changes: Iterable[NetworkUpdate]) -> Iterator[list[NetworkUpdate]]:
-    """Group changes into at least one batch; a large change to one network is split up."""
-    batch: list[NetworkUpdate] = []
-    item_count = 0
-    for change in changes:
-        for part in chain.from_iterable(map(_split_by_certificates, _split_by_members(change))):
-            part_item_count = (
-                len(part.members) + sum(map(_count_items, part.services)) + len(part.targets) + 1
-            )
-            if batch and item_count + part_item_count > _ITEMS_PER_MESSAGE:
-                yield batch
-                batch, item_count = [], 0
-            batch.append(part)
-            item_count += part_item_count
-    yield batch
-
-
-def _count_items(service: OverlayService) -> int:
-    certificates = () if service.http is None else service.http.certificates
-    return (
-        1 + sum(len(certificate.pem) for certificate in certificates) // _CERTIFICATE_BYTES_PER_ITEM
-    )
-
-
-def _split_by_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
-    """Split a change by its services if their certificates are too large for one message.
-
-    Without large certificates the list of services is never split, because older nodes would
-    mistake the first part for the full list.
-    """
-    start = item_count = 0
-    for position, service in enumerate(change.services):
-        if item_count > _ITEMS_PER_MESSAGE:
-            yield NetworkUpdate(
-                network_id=change.network_id,
-                network=change.network,
-                members=change.members,
-                services=change.services[start:position],
-            )
-            change, start, item_count = replace(change, network=None, members=()), position, 0
-        item_count += _count_items(service) - 1
-    yield replace(change, services=change.services[start:])
-
-
-def _split_by_members(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
-    """Split a change into parts with a limited number of members each.
-
-    The first part carries the network, and the last part carries all remaining fields.
-    """
-    members = change.members
-    if len(members) <= _ITEMS_PER_MESSAGE:
-        yield change
-        return
-    yield NetworkUpdate(
-        network_id=change.network_id, network=change.network, members=members[:_ITEMS_PER_MESSAGE]
-    )
-    for start in range(_ITEMS_PER_MESSAGE, len(members), _ITEMS_PER_MESSAGE):
-        part = members[start : start + _ITEMS_PER_MESSAGE]
-        if start + _ITEMS_PER_MESSAGE < len(members):
-            yield NetworkUpdate(network_id=change.network_id, members=part)
-        else:
-            yield replace(change, network=None, members=part)

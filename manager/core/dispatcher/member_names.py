@@ -88,7 +88,7 @@ def _expand_hostname(task: Task, node: Node) -> str:
     )
 
 
-# Cached, because each member's names are computed once per node on its network.
+# Cached, because a task's names are computed for each of its networks and at each of its changes.
 @lru_cache(maxsize=8192)
 def _expand_template(
     template: str,

@@ -7,7 +7,7 @@ know its address before the first connection, and until after the last.
 
 This is where the canary weight of a rollout reaches the nodes: `build_overlay_service` puts each
 target's weight (see `rollout/traffic.py`) into `OverlayService.targets`, and the weights for the
-HTTP gateway into `OverlayService.http`. overlays.py sends the result.
+HTTP gateway into `OverlayService.http`. overlay_networks.py keeps the result.
 """
 
 from __future__ import annotations

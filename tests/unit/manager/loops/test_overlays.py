@@ -226,7 +226,7 @@ async def test_api_shows_one_address_on_ingress_and_counts_all() -> None:
             lambda: bool(harness.views["w1"].targets(network.id, service_id))
         )
         (task,) = harness.cluster.running(service_id)
-        members = harness.views["w1"].networks[network.id][0]
+        members = harness.views[task.node_id].networks[network.id][0]
 
         service = await inspect_service(env, service_id, insert_defaults=False)
         (attachment,) = task_to_api(
@@ -331,7 +331,8 @@ async def test_all_nodes_join_the_ingress_network_and_receive_published_ports() 
             lambda: all(view.targets(network.id, service_id) for view in harness.views.values())
         )
 
-        members, services = harness.views["w1"].networks[network.id]
+        (task,) = harness.cluster.running(service_id)
+        members, services = harness.views[task.node_id].networks[network.id]
         assert {"w1", "w2"} < set(members)
         assert services[service_id].ports[0].PublishedPort == 30000
         assert len({member.addresses for member in members.values()}) == len(members)
@@ -355,6 +356,8 @@ async def test_removed_node_leaves_the_ingress_network() -> None:
     async with overlay_harness() as harness:
         network = new_ingress_network()
         await harness.cluster.store.update(lambda tx: add_network(tx, network))
+        endpoint = EndpointSpec(Ports=[PortConfig(Protocol="tcp", TargetPort=80)])
+        await harness.cluster.create(replace(spec(GLOBAL), EndpointSpec=endpoint))
         view = harness.views["w1"]
         await harness.cluster.settle(
             lambda: {"w1", "w2"} <= set(view.networks.get(network.id, ({}, {}))[0])

@@ -15,7 +15,7 @@ from manager.cluster.services.remove import remove_service
 from manager.core.store.tables import SECRETS
 from manager.core.store.watch import WatchFilter
 from manager.gateway.core.certificates import find_affected_services
-from manager.rpc.overlay import split_update
+from manager.rpc.overlay_messages import split_update
 from manager.secrets.rotate import rotate_secret_or_config
 from tests.fakes.acme import https_spec
 from tests.fakes.web_certificates import make_certificate

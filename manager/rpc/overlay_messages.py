@@ -1,0 +1,126 @@
+"""Split overlay updates into messages. An update that many nodes share is encoded only once."""
+
+from __future__ import annotations
+
+import weakref
+from collections.abc import Iterable, Iterator
+from functools import cached_property
+from itertools import chain
+
+from msgspec.structs import replace
+
+from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
+from protos.overlay import change_to_wire, to_wire
+from protos.skep.v1 import overlay_pb2 as wire
+
+# Members and services per message, which keeps it well below gRPC's limit.
+_ITEMS_PER_MESSAGE = 2000
+# When sizing a message, this many bytes of certificates count as one item.
+_CERTIFICATE_BYTES_PER_ITEM = 500
+
+
+class _Part:
+    """As much of a network's update as fits into one message."""
+
+    def __init__(self, change: NetworkUpdate) -> None:
+        self._change = change
+        self.item_count = (
+            len(change.members) + sum(map(_count_items, change.services)) + len(change.targets) + 1
+        )
+
+    @cached_property
+    def encoded(self) -> wire.NetworkChange:
+        return change_to_wire(self._change)
+
+
+# By the `id` of an update; an entry is deleted with its update, of which the parts are copies.
+_parts_by_update: dict[int, list[_Part]] = {}
+
+
+def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
+    """Split an update into messages; the last message has the keys and the sequence number."""
+    batches = [*_group_parts(chain.from_iterable(map(_get_parts, update.networks)))]
+    for number, batch in enumerate(batches, start=1):
+        is_last = number == len(batches)
+        message = to_wire(
+            OverlayUpdate(
+                is_complete=update.is_complete and number == 1,
+                sequence=update.sequence if is_last else update.sequence - 1,
+                keys=update.keys if is_last else None,
+            )
+        )
+        message.has_more = not is_last
+        for part in batch:
+            # Nodes expect at most one change of a network in a message.
+            if not message.networks or message.networks[-1].network_id != part.encoded.network_id:
+                message.networks.add()
+            message.networks[-1].MergeFrom(part.encoded)
+        yield message
+
+
+def _get_parts(change: NetworkUpdate) -> list[_Part]:
+    if id(change) not in _parts_by_update:
+        parts = chain.from_iterable(map(_split_by_certificates, _split_by_members(change)))
+        _parts_by_update[id(change)] = [*map(_Part, parts)]
+        weakref.finalize(change, _parts_by_update.pop, id(change))
+    return _parts_by_update[id(change)]
+
+
+def _group_parts(parts: Iterable[_Part]) -> Iterator[list[_Part]]:
+    """Group parts into at least one batch."""
+    batch: list[_Part] = []
+    item_count = 0
+    for part in parts:
+        if batch and item_count + part.item_count > _ITEMS_PER_MESSAGE:
+            yield batch
+            batch, item_count = [], 0
+        batch.append(part)
+        item_count += part.item_count
+    yield batch
+
+
+def _count_items(service: OverlayService) -> int:
+    certificates = () if service.http is None else service.http.certificates
+    return (
+        1 + sum(len(certificate.pem) for certificate in certificates) // _CERTIFICATE_BYTES_PER_ITEM
+    )
+
+
+def _split_by_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
+    """Split a change by its services if their certificates are too large for one message.
+
+    Without large certificates the list of services is never split, because older nodes would
+    mistake the first part for the full list.
+    """
+    start = item_count = 0
+    for position, service in enumerate(change.services):
+        if item_count > _ITEMS_PER_MESSAGE:
+            yield NetworkUpdate(
+                network_id=change.network_id,
+                network=change.network,
+                members=change.members,
+                services=change.services[start:position],
+            )
+            change, start, item_count = replace(change, network=None, members=()), position, 0
+        item_count += _count_items(service) - 1
+    yield replace(change, services=change.services[start:])
+
+
+def _split_by_members(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
+    """Split a change into parts with a limited number of members each.
+
+    The first part carries the network, and the last part carries all remaining fields.
+    """
+    members = change.members
+    if len(members) <= _ITEMS_PER_MESSAGE:
+        yield change
+        return
+    yield NetworkUpdate(
+        network_id=change.network_id, network=change.network, members=members[:_ITEMS_PER_MESSAGE]
+    )
+    for start in range(_ITEMS_PER_MESSAGE, len(members), _ITEMS_PER_MESSAGE):
+        part = members[start : start + _ITEMS_PER_MESSAGE]
+        if start + _ITEMS_PER_MESSAGE < len(members):
+            yield NetworkUpdate(network_id=change.network_id, members=part)
+        else:
+            yield replace(change, network=None, members=part)

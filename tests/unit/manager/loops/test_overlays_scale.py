@@ -1,0 +1,139 @@
+"""The cost of overlay updates follows the change, and not the number of nodes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from api.types.cluster_networks import EndpointSpec, PortConfig
+from api.types.overlay import Member
+from api.types.tasks import UNHEALTHY
+from manager.cluster.networks.create import add_network, new_ingress_network
+from manager.core.dispatcher import overlay_networks
+from manager.core.dispatcher.overlay_feed import CurrentValues, Feed
+from manager.loops.overlays import OverlayLoop
+from manager.rpc import overlay_messages
+from process.tasks import cancel
+from protos.overlay import from_wire
+from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.fakes.small_cluster import worker_node
+from tests.unit.manager.core.orchestrator.world import replicas, spec
+from tests.unit.manager.loops.test_overlays import NodeView
+
+NODES = 40  # more than a round wakes at once
+WEB = replace(
+    spec(replicas(1)), EndpointSpec=EndpointSpec(Ports=[PortConfig(Protocol="tcp", TargetPort=80)])
+)
+
+
+class Mesh:
+    """A cluster with one published task, whose nodes read their updates from messages."""
+
+    def __init__(self, cluster: ServiceCluster) -> None:
+        self.cluster = cluster
+        self.loop = OverlayLoop(cluster.store, cluster.clock, cluster.sessions)
+        self.ingress = new_ingress_network()
+        self.views = {node_id: NodeView() for node_id in cluster.agents}
+        self.service_id = ""
+
+    async def listen(self, node_id: str) -> None:
+        session_id = self.cluster.agents[node_id].session_id
+        async for update in self.loop.changes(node_id, session_id):
+            (message,) = overlay_messages.split_update(update)
+            for change in from_wire(message).networks:
+                self.views[node_id].apply(change)
+            self.loop.confirm(node_id, session_id, message.sequence)
+
+    def list_members(self, node_id: str) -> set[str]:
+        return set(self.views[node_id].networks[self.ingress.id][0])
+
+    def has_targets(self, count: int) -> bool:
+        views = self.views.values()
+        return all(len(view.targets(self.ingress.id, self.service_id)) == count for view in views)
+
+    async def wait_confirmed(self) -> None:
+        await self.cluster.settle(asyncio.ensure_future(self.loop.wait_confirmed()).done)
+
+
+@asynccontextmanager
+async def running_mesh() -> AsyncIterator[Mesh]:
+    async with service_cluster(workers=NODES) as cluster:
+        mesh = Mesh(cluster)
+        await cluster.store.update(lambda tx: add_network(tx, mesh.ingress))
+        work = [*map(mesh.listen, mesh.views), mesh.loop.run()]
+        tasks = [asyncio.ensure_future(coroutine) for coroutine in work]
+        try:
+            mesh.service_id = await cluster.create(WEB)
+            await cluster.settle(lambda: mesh.has_targets(1))
+            await mesh.wait_confirmed()
+            yield mesh
+        finally:
+            await cancel(*tasks)
+
+
+def count_calls(
+    monkeypatch: pytest.MonkeyPatch, calls: Counter[str], module: Any, name: str
+) -> None:
+    function: Callable[..., Any] = getattr(module, name)
+
+    def counted(*args: Any) -> Any:
+        calls[name] += 1
+        return function(*args)
+
+    monkeypatch.setattr(module, name, counted)
+
+
+async def test_only_nodes_with_tasks_learn_of_other_nodes() -> None:
+    async with running_mesh() as mesh:
+        (task,) = mesh.cluster.running(mesh.service_id)
+        others = mesh.views.keys() - {task.node_id}
+        sent_before = [len(mesh.views[node_id].messages) for node_id in others]
+
+        await mesh.cluster.store.update(lambda tx: tx.nodes.create(worker_node(999)))
+        await mesh.cluster.settle(lambda: "w999" in mesh.list_members(task.node_id))
+        await mesh.wait_confirmed()
+
+        assert mesh.list_members(task.node_id) == {task.id, "m1", "w999", *mesh.views}
+        assert all(mesh.list_members(node_id) == {node_id, task.id} for node_id in others)
+        assert [len(mesh.views[node_id].messages) for node_id in others] == sent_before
+
+
+async def test_change_is_built_and_encoded_once_for_all_nodes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with running_mesh() as mesh:
+        (task,) = mesh.cluster.running(mesh.service_id)
+        calls: Counter[str] = Counter()
+        count_calls(monkeypatch, calls, overlay_networks, "build_network_member")
+        count_calls(monkeypatch, calls, overlay_messages, "change_to_wire")
+
+        unhealthy = replace(task, status=replace(task.status, Err=UNHEALTHY))
+        await mesh.cluster.store.update(lambda tx: tx.tasks.update(unhealthy))
+        await mesh.wait_confirmed()
+
+        assert mesh.has_targets(0)
+        assert calls == {"build_network_member": 1, "change_to_wire": 1}
+
+
+def test_reader_that_falls_behind_gets_the_net_change_or_starts_again() -> None:
+    feed = Feed("net")
+
+    def put(member_id: str, address: str | None) -> None:
+        member = Member(id=member_id, addresses=(address,)) if address else None
+        feed.commit(CurrentValues(members={member_id: member}))
+
+    for member_id, address in (("a", "1"), ("b", "2"), ("b", "3"), ("a", None)):
+        put(member_id, address)
+    update = feed.read(1)
+    for number in range(2000):
+        put("b", str(number))
+
+    assert (update.members, update.removed_members) == ((Member(id="b", addresses=("3",)),), ("a",))
+    assert not feed.has_changes_since(1)
+    assert feed.has_changes_since(feed.version - 1000)
