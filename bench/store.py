@@ -71,7 +71,7 @@ class Cluster:
         self.log.keep = False
         self._task = asyncio.create_task(self.store.run(self.log))
         self._stack = ExitStack()
-        self._stack.enter_context(tuned_gc(lambda: self.store.change_count))
+        self._stack.enter_context(tuned_gc(self.store))
 
     def stop(self) -> None:
         """Stop committing."""
@@ -197,7 +197,7 @@ async def measure_tasks(report: Report, count: int) -> None:
     cluster.stop()
 
     follower = ReplicatedStore(time.time_ns)
-    with tuned_gc(lambda: follower.change_count), _measure_cost(report, "on a follower", count, 40):
+    with tuned_gc(follower), _measure_cost(report, "on a follower", count, 40):
         for index, data in cluster.log.entries:
             follower.apply(index, data)
 

@@ -33,6 +33,7 @@ from manager.adapters.raft_transport import GrpcRaftTransport
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
 from manager.consensus.consensus import Consensus
+from manager.core.store.entry import EntryLimits
 from manager.events.env import EventsEnv
 from manager.gateway.acme_session import connect_acme
 from manager.identity.rpc import IdentityService
@@ -220,7 +221,7 @@ def _wire(
 
     node_id, raft_log = bootstrapped.identity.node_id, bootstrapped.log
     store = access.source.store = ReplicatedStore(
-        time.time_ns, wakeups=BurstCoalescer(_WATCH_DELAY_S)
+        time.time_ns, EntryLimits(max_fill_s=0.02), wakeups=BurstCoalescer(_WATCH_DELAY_S)
     )
     load = LoadMonitor(clock)
     metrics = PrometheusMetrics(lambda: (*collect_gauges(consensus, store), *load.collect_gauges()))

@@ -124,7 +124,7 @@ async def run_process(
             else:
                 on_unlock_attempt("")
 
-        with tuned_gc(lambda: manager.store.change_count):
+        with tuned_gc(manager.store):
             await manager.run(serve_api, stop)
 
 

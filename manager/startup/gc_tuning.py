@@ -1,4 +1,4 @@
-"""Tune the garbage collector so that it scans the store's objects only once, while they are young.
+"""Tune the garbage collector so that it scans the store's objects at most once.
 
 They have no cycles, and a full collection of a million objects would pause the process for a
 second.
@@ -7,9 +7,12 @@ second.
 from __future__ import annotations
 
 import gc
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
-from typing import Any, Final
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from manager.store.replicated_store import ReplicatedStore
 
 # Net allocations between collections of the youngest generation. Few objects are in reference
 # cycles, and Python's default of 700 costs a tenth of the manager's CPU time under load.
@@ -17,31 +20,33 @@ _GEN0_THRESHOLD: Final = 20_000
 FREEZE_AFTER_CHANGES: Final = 2_000
 """Surviving objects are frozen after this many changes of the store. That also freezes all other
 objects that are alive at that moment, so it should not happen too often."""
+BULK_CHANGES: Final = 200
+"""The result of a command with this many changes is frozen at once, without a scan. Scanning the
+nodes that it replaces in large persistent maps would add a fifth to its cost."""
 
 
 @contextmanager
-def tuned_gc(get_change_count: Callable[[], int]) -> Iterator[None]:
-    """Tune the collector during the block.
+def tuned_gc(store: ReplicatedStore) -> Iterator[None]:
+    """Tune the collector during the block."""
+    unfrozen_count = 0
 
-    `get_change_count` returns the number of changes to the store so far.
-    """
-    frozen_at = 0
-
-    def on_collection(phase: str, info: Mapping[str, Any]) -> None:
-        nonlocal frozen_at
-        if (
-            phase == "stop"
-            and info["generation"] == 0
-            and get_change_count() - frozen_at >= FREEZE_AFTER_CHANGES
-        ):
-            frozen_at = get_change_count()
-            gc.freeze()
+    @contextmanager
+    def freeze_if_due(change_count: int) -> Iterator[None]:
+        nonlocal unfrozen_count
+        unfrozen_count += change_count
+        if change_count < BULK_CHANGES and unfrozen_count < FREEZE_AFTER_CHANGES:
+            yield
+            return
+        unfrozen_count = 0
+        gc.collect(1)  # frozen garbage is never collected
+        yield
+        gc.freeze()
 
     thresholds = gc.get_threshold()
     gc.set_threshold(_GEN0_THRESHOLD)
-    gc.callbacks.append(on_collection)
+    store.around_apply = freeze_if_due
     try:
         yield
     finally:
-        gc.callbacks.remove(on_collection)
+        store.around_apply = nullcontext
         gc.set_threshold(*thresholds)

@@ -12,6 +12,7 @@ import gc
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from types import TracebackType
 from typing import Any, Final, TypeVar
@@ -31,6 +32,7 @@ from manager.core.store.watch import MAX_PENDING_EVENTS, Mailbox, Watchers, Watc
 from manager.ports.outcomes import NotDone, OutcomeUnknown
 from manager.ports.proposer import Proposer
 from process.bursts import BurstCoalescer
+from process.time_slice import TimeSlice
 
 R = TypeVar("R")
 
@@ -82,8 +84,8 @@ class ReplicatedStore:
         self._queue = _BatchQueue()
         # Indexes of recent entries that had no effect, because they were built on a stale state.
         self._void_indexes: deque[int] = deque(maxlen=_MAX_VOID_INDEXES)
-        self.change_count = 0
-        """The number of object changes since startup."""
+        self.around_apply: Callable[[int], AbstractContextManager[object]] = nullcontext
+        """Takes a command's number of changes; returns a context in which it is applied."""
         self._in_flight_entry: EntryBuilder | None = None
         self._in_flight_batches: list[_Batch] = []
 
@@ -184,7 +186,9 @@ class ReplicatedStore:
         """Build an entry from the waiting changes, propose it, and report the outcome."""
         base = self._state
         builder = EntryBuilder(base, self.now_ns(), self._limits, self._reader)
-        self._in_flight_batches = batches = self._queue.fill_entry(builder)
+        self._in_flight_batches = batches = self._queue.fill_entry(
+            builder, TimeSlice(self._limits.max_fill_s)
+        )
         if not batches:
             return
         try:
@@ -223,9 +227,7 @@ class ReplicatedStore:
 
     def apply(self, index: int, data: bytes) -> None:
         """Apply a committed command. Errors: UnreadableState; the manager must then stop."""
-        in_flight = self._in_flight_entry
-        # If this manager built the entry, reuse the builder's result instead of decoding it again.
-        adopted = None if in_flight is None else in_flight.adopt(self._state, index, data)
+        adopted = self._adopt(index, data)
         applied = adopted or self._apply(index, data)
         if applied.is_void:
             self._void_indexes.append(index)
@@ -237,12 +239,19 @@ class ReplicatedStore:
         if self._wakeups is not None:
             self._wakeups.count_event(time.monotonic())
         self._watchers.publish(index, applied.events)
-        self.change_count += len(applied.events)
+
+    def _adopt(self, index: int, data: bytes) -> ApplyResult | None:
+        """If this manager built the entry, reuse the builder's result instead of decoding it."""
+        if self._in_flight_entry is None:
+            return None
+        with self.around_apply(self._in_flight_entry.change_count):
+            return self._in_flight_entry.adopt(self._state, index, data)
 
     def _apply(self, index: int, data: bytes) -> ApplyResult:
         command = decode_command(data)
         self._time.observe(command.time_ns)
-        return apply(self._state, command, index, self._reader)
+        with self.around_apply(len(command.changes)):
+            return apply(self._state, command, index, self._reader)
 
     def snapshot(self) -> Iterator[bytes]:
         """Return the current state in chunks, some of them empty. Another thread may read them."""
@@ -421,8 +430,12 @@ class _BatchQueue:
     async def wait(self) -> None:
         await self._wakeup.wait()
 
-    def fill_entry(self, builder: EntryBuilder) -> list[_Batch]:
-        """Run waiting changes until the entry is full; return the batches in it."""
+    def fill_entry(self, builder: EntryBuilder, time_slice: TimeSlice) -> list[_Batch]:
+        """Run waiting changes until the entry is full or the slice is over; return its batches."""
+
+        def is_full() -> bool:
+            return builder.is_full or time_slice.is_over()
+
         batches: list[_Batch] = []
         for waiting in (self._updates, self._bulk):
             while waiting:
@@ -431,11 +444,11 @@ class _BatchQueue:
                     continue
                 batches.append(batch)
                 try:
-                    while batch.run_next(builder) and not builder.is_full:
+                    while batch.run_next(builder) and not is_full():
                         pass
                 except EntryFull:
                     break
-                if builder.is_full:
+                if is_full():
                     break
         if not self:
             self._wakeup.clear()

@@ -6,6 +6,7 @@ into the entry, is rolled back.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import groupby
@@ -35,10 +36,11 @@ class EntryFull(Exception):
 
 @dataclass(frozen=True, slots=True)
 class EntryLimits:
-    """The maximum size of an entry, and the object count at which it is full."""
+    """The maximum size of an entry, and the object count and the time at which it is full."""
 
     max_bytes: int = 1_500_000
     max_objects: int = 400
+    max_fill_s: float = math.inf
 
 
 class EntryBuilder:
@@ -59,6 +61,11 @@ class EntryBuilder:
         self._reader = reader
         self._differences: Differences = {}
         self._data = b""
+
+    @property
+    def change_count(self) -> int:
+        """The number of object changes in the entry."""
+        return len(self._writer)
 
     @property
     def is_empty(self) -> bool:
