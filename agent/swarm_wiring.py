@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from agent.access.replica import AccessReplica
 from agent.adapters.interfaces import find_source_address, list_interfaces
@@ -58,8 +60,7 @@ LAZY_ROUTES: LazyRoutes = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class SwarmWiring:
+class SwarmWiring(Struct, frozen=True):
     """The swarm's components that are created before the engine."""
 
     config: DaemonConfig

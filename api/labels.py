@@ -6,9 +6,10 @@ import difflib
 import json
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
+
+from msgspec import Struct
 
 from api.errors import InvalidArgument
 from api.types.networks import NetworkCreateRequest
@@ -27,8 +28,7 @@ class LabelScope(StrEnum):
     SWARM = "the swarm (skep cluster label)"
 
 
-@dataclass(frozen=True, slots=True)
-class Label:
+class Label(Struct, frozen=True):
     """A label that Skep reads.
 
     is_switch: the label is either `auto` (enabled) or `off`.

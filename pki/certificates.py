@@ -8,7 +8,6 @@ Only the public key of a CSR is used; the manager sets the subject.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
 
@@ -18,6 +17,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 from cryptography.x509.oid import NameOID
+from msgspec import Struct
 
 from pki.errors import BadCertificate, BadSigningRequest
 
@@ -34,8 +34,7 @@ class CertificateRole(StrEnum):
     JOIN = "swarm-join"
 
 
-@dataclass(frozen=True, slots=True)
-class Identity:
+class Identity(Struct, frozen=True):
     """The cluster, role and node that a certificate names."""
 
     node_id: str

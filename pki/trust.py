@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from cryptography import x509
+from msgspec import Struct
 
 from pki.certificates import (
     CertificateRole,
@@ -63,8 +64,7 @@ class TrustStore:
         ]
 
 
-@dataclass(frozen=True, slots=True)
-class AuthenticatedPeer:
+class AuthenticatedPeer(Struct, frozen=True):
     """A peer's identity, and the expiry of its certificate."""
 
     identity: Identity

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 
-@dataclass(frozen=True, slots=True)
-class Backoff:
+class Backoff(Struct, frozen=True):
     """Delays that double from `initial_s` to `max_s`, each reduced randomly by up to `jitter`.
 
     Jitter keeps many nodes from retrying at the same moment.

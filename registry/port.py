@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Sequence, Set
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
+
+from msgspec import Struct
 
 from api.references import Reference
 from api.types.registry import AuthConfig
@@ -14,8 +15,7 @@ from registry.core.manifest import Descriptor
 from registry.core.search import SearchResult
 
 
-@dataclass(frozen=True, slots=True)
-class FetchedManifest:
+class FetchedManifest(Struct, frozen=True):
     """A manifest or an index exactly as the registry sent it, with the digest of these bytes."""
 
     media_type: str
@@ -23,8 +23,7 @@ class FetchedManifest:
     document: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class FetchedPage:
+class FetchedPage(Struct, frozen=True):
     """A response's body, and its Link header."""
 
     body: bytes

@@ -9,8 +9,9 @@ Source:  Docker's documentation of `docker swarm init`: `--advertise-addr`, `--l
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+
+from msgspec import Struct
 
 from api.addresses import has_valid_zone
 from api.errors import InvalidArgument
@@ -21,8 +22,7 @@ _MAX_PORT = 65535
 Address = IPv4Address | IPv6Address
 
 
-@dataclass(frozen=True, slots=True)
-class Interface:
+class Interface(Struct, frozen=True):
     """An active interface, with its addresses in the kernel's order."""
 
     name: str
@@ -30,8 +30,7 @@ class Interface:
     is_loopback: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class HostInterfaces:
+class HostInterfaces(Struct, frozen=True):
     """The machine's active interfaces, from which a node's addresses are chosen.
 
     `container_subnets` are the engine's networks in CIDR form. `default_advertise` is
@@ -43,8 +42,7 @@ class HostInterfaces:
     default_advertise: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class NodeAddresses:
+class NodeAddresses(Struct, frozen=True):
     """A node's addresses as host:port; `data_path` has no port and may be empty.
 
     `listen` may be the unspecified address. `local` is an address of this machine without a port.

@@ -10,6 +10,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
+from msgspec import Struct
+
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 
@@ -17,8 +19,7 @@ Assignment: TypeAlias = AssignedTask | AssignedSecret | AssignedConfig | Cluster
 AssignmentKey: TypeAlias = tuple[type[Assignment], str]
 
 
-@dataclass(frozen=True, slots=True)
-class AssignmentsMessage:
+class AssignmentsMessage(Struct, frozen=True):
     """One message of an update. `more_follows` is set on all but its last message.
 
     `is_complete` marks a full set of assignments, as opposed to an incremental update.

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 import msgspec
@@ -18,8 +17,7 @@ import msgspec
 from api.errors import InvalidArgument
 
 
-@dataclass(frozen=True, slots=True)
-class UnsupportedKey:
+class UnsupportedKey(msgspec.Struct, frozen=True):
     """How to treat a key that Skep does not implement.
 
     `accepted_values` lists the values that are safe to ignore (None accepts all), and `explanation`

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Generic, TypeVar
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from api.types.overlay import (
@@ -73,8 +73,7 @@ def _merge_targets(first: NetworkUpdate, second: NetworkUpdate) -> tuple[Targets
     return tuple(merged.values())
 
 
-@dataclass(frozen=True, slots=True)
-class _Delta(Generic[T]):
+class _Delta(Struct, Generic[T], frozen=True):
     """Objects that were added or changed, and the ids of removed objects."""
 
     changed: tuple[T, ...]

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from msgspec import Struct
+
 _MIN_WEIGHT, _MAX_WEIGHT = 1, 64
 _DEFAULT_WEIGHT = 8
 
@@ -22,8 +24,7 @@ class ManagerPeer:
     weight: int = _DEFAULT_WEIGHT
 
 
-@dataclass(frozen=True, slots=True)
-class ManagerPeers:
+class ManagerPeers(Struct, frozen=True):
     """All known managers by address."""
 
     entries: tuple[ManagerPeer, ...] = ()

@@ -18,8 +18,9 @@ STARTING, and as FAILED from then on.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum, auto
+
+from msgspec import Struct
 
 from api.types.tasks import TaskState
 
@@ -42,8 +43,7 @@ class ControllerCall(Enum):
     SHUT_DOWN = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class TaskStep:
+class TaskStep(Struct, frozen=True):
     """A controller call, and the state and status message that the task has if it succeeds."""
 
     call: ControllerCall

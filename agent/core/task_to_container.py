@@ -7,9 +7,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 
-from msgspec import UNSET
+from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from agent.core.host_access import with_host_access
@@ -36,8 +35,7 @@ _NS_PER_S = 1_000_000_000
 _RESOURCE_ENV_PREFIX = "DOCKER_RESOURCE_"
 
 
-@dataclass(frozen=True, slots=True)
-class TemplateNodeInfo:
+class TemplateNodeInfo(Struct, frozen=True):
     """The node's properties for template placeholders."""
 
     node_id: str
@@ -46,8 +44,7 @@ class TemplateNodeInfo:
     architecture: str
 
 
-@dataclass(frozen=True, slots=True)
-class TaskContainer:
+class TaskContainer(Struct, frozen=True):
     """The name, request and owning stack of a container."""
 
     name: str

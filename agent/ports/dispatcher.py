@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
+from msgspec import Struct
+
 from agent.core.assignments import AssignmentsMessage
 from api.access.documents import AccessUpdate
 from api.errors import Unavailable
@@ -21,8 +23,7 @@ if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a
     from pki.channels import Credentials
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SessionRequest:
+class SessionRequest(Struct, frozen=True, kw_only=True):
     """The request that opens a session; the addresses come from the node's saved state."""
 
     description: NodeDescription
@@ -32,8 +33,7 @@ class SessionRequest:
     data_path_address: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class LeaderRedirect:
+class LeaderRedirect(Struct, frozen=True):
     """A follower's response that names the leader; both fields are "" if it is unknown."""
 
     node_id: str
@@ -70,8 +70,7 @@ class LogSubscriptionMessage:
     positions: Mapping[str, LogPosition] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class DialOrder:
+class DialOrder(Struct, frozen=True):
     """Asks this node to open a tunnel to the manager at `address`."""
 
     manager_id: str
@@ -93,8 +92,7 @@ class PublishLogsMessage:
     watermark_ns: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class HeartbeatReply:
+class HeartbeatReply(Struct, frozen=True):
     """The interval until the next heartbeat, and the services to count connections for."""
 
     period_s: float

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Protocol
+
+from msgspec import Struct
 
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
@@ -12,16 +13,14 @@ from api.types.assignments import Confinement
 from api.types.cluster_networks import PortConfig
 
 
-@dataclass(frozen=True, slots=True)
-class ExitStatus:
+class ExitStatus(Struct, frozen=True):
     """A container's exit code, and the engine's error message, if any."""
 
     code: int
     error: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class RunningContainer:
+class RunningContainer(Struct, frozen=True):
     """A container's pid, and the ports that it publishes on the host."""
 
     pid: int

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
+from msgspec import Struct
+
 from api.errors import SkepError
 
 
@@ -27,8 +29,7 @@ class ManagerArguments:
     force_new_cluster: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class ManagerReady:
+class ManagerReady(Struct, frozen=True):
     """The status line that a manager writes once its socket accepts requests."""
 
     node_id: str
@@ -43,8 +44,7 @@ class ManagerFailed(SkepError):
         self.http = http  # type: ignore[misc] # the manager reports the status per instance
 
 
-@dataclass(frozen=True, slots=True)
-class ManagerExit:
+class ManagerExit(Struct, frozen=True):
     """A manager's exit code, negative for a signal, and its last error message, if any."""
 
     code: int

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
 from typing import Final, Protocol
+
+from msgspec import Struct
 
 from api.types.logs import LogOptions, LogPosition
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerLogChunk:
+class ContainerLogChunk(Struct, frozen=True):
     """A chunk of a log, and the position after it, if that is known."""
 
     data: bytes

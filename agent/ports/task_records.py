@@ -6,13 +6,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from msgspec import Struct
+
 from api.types.assignments import AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.types.tasks import TaskStatus
 
 
-@dataclass(frozen=True, slots=True)
-class TaskRecord:
+class TaskRecord(Struct, frozen=True):
     """A task, and its last observed status."""
 
     task: AssignedTask

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from urllib.parse import quote
 
+from msgspec import Struct
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
@@ -40,8 +41,7 @@ _STATUSES_WITHOUT_BODY = frozenset({204, 304})
 _SAFE_PATH_CHARACTERS = "/:@!$&'*+(),;=~"
 
 
-@dataclass(frozen=True, slots=True)
-class ManagerProxyEnv:
+class ManagerProxyEnv(Struct, frozen=True):
     """The proxy's dependencies. `status` is reliable only after `wait_for_status` returns."""
 
     status: Callable[[], SwarmStatus]

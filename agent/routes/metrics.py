@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import parse_qsl, urlencode
 
 import structlog
+from msgspec import Struct
 from starlette.types import Receive, Scope, Send
 
 from agent.core.swarm_status import is_control_available
@@ -30,8 +30,7 @@ _TEXT_PLAIN = b"text/plain"
 _PROMETHEUS_MEDIA_TYPE = b"text/plain; version=0.0.4; charset=utf-8"
 
 
-@dataclass(frozen=True, slots=True)
-class NodeMetricsApp:
+class NodeMetricsApp(Struct, frozen=True):
     """An ASGI application that serves the operations of `Server.METRICS_PORT`."""
 
     data_root: Path

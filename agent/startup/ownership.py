@@ -5,9 +5,10 @@ from __future__ import annotations
 import fcntl
 import os
 import stat
-from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
+
+from msgspec import Struct
 
 from agent.core.claim import (
     DATA_ROOT_MARKER,
@@ -36,8 +37,7 @@ class DataRootInaccessible(SkepError):
     """The remapped root user has no access to its containers' files."""
 
 
-@dataclass(frozen=True, slots=True)
-class RemappedRoot:
+class RemappedRoot(Struct, frozen=True):
     """The subdirectory of a data root for one id mapping, and the host ids of its root user."""
 
     path: Path

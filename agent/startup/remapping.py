@@ -5,10 +5,11 @@ from __future__ import annotations
 import grp
 import pwd
 import subprocess
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 import structlog
+from msgspec import Struct
 
 from api.errors import SkepError
 from engine.core.runtime.id_maps import IdMap, IdMaps
@@ -28,8 +29,7 @@ class UsernsRemapError(SkepError):
     """The machine cannot provide the requested user namespace."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Account:
+class _Account(Struct, frozen=True):
     """A host user's name and id."""
 
     name: str

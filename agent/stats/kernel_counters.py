@@ -6,7 +6,8 @@ import asyncio
 import os
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from agent.core.task_to_container import LABEL_PREFIX
 from agent.stats.core import parse
@@ -19,8 +20,7 @@ _TASK_ID_LABEL = f"{LABEL_PREFIX}task.id"
 _READ_BYTES = 1 << 16
 
 
-@dataclass(frozen=True, slots=True)
-class TaskProcess:
+class TaskProcess(Struct, frozen=True):
     """The init process of a task's container. `started_ns` is since the epoch."""
 
     task_id: str

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 
-@dataclass(frozen=True, slots=True)
-class CreateSwarm:
+class CreateSwarm(Struct, frozen=True):
     """Create a new swarm; `init_json` is passed to the manager on stdin."""
 
     init_json: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class JoinSwarm:
+class JoinSwarm(Struct, frozen=True):
     """Join a swarm with the addresses and token in the node's saved state."""
 
 
-@dataclass(frozen=True, slots=True)
-class ResumeSwarm:
+class ResumeSwarm(Struct, frozen=True):
     """Resume an existing membership; with `force_new_cluster`, as the only manager."""
 
     force_new_cluster: bool = False

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import structlog
+from msgspec import Struct
 
 from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_process import (
@@ -34,8 +35,7 @@ _REMOVED_MESSAGE = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class SupervisorStatus:
+class SupervisorStatus(Struct, frozen=True):
     """The manager's phase. `error` is its last exit reason, until a restart succeeds."""
 
     phase: ManagerPhase = ManagerPhase.ABSENT

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from typing import Any
 
+from msgspec import Struct
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
@@ -21,8 +21,7 @@ from api.access.route_index import RouteIndex, get_prefix, list_parameters
 from api.http.routing import Dependency, RouteSpec, find_dependency
 
 
-@dataclass(frozen=True, slots=True)
-class Route:
+class Route(Struct, frozen=True):
     """A route whose arguments are path parameters, or dependencies that take only the request."""
 
     endpoint: Callable[..., Awaitable[Response]]

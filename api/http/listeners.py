@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import structlog
+from msgspec import Struct
 
 from api.errors import InvalidArgument, SkepError
 from api.http.server_tls import ServerTls, TlsFiles
@@ -55,8 +56,7 @@ class TcpAddress:
         return f"tcp://{host}" if self.port is None else f"tcp://{host}:{self.port}"
 
 
-@dataclass(frozen=True, slots=True)
-class InheritedAddress:
+class InheritedAddress(Struct, frozen=True):
     """Sockets passed by systemd, selected by name or descriptor number; "" selects all."""
 
     name: str

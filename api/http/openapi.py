@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
@@ -21,8 +20,7 @@ Document = dict[str, Any]
 DESCRIPTION_KEY: Final = "x-skep-description"
 
 
-@dataclass(frozen=True, slots=True)
-class RouteDescription:
+class RouteDescription(msgspec.Struct, frozen=True):
     """The facts about a route that its signature does not show."""
 
     response: Any

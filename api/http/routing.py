@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from dataclasses import dataclass
 from functools import partialmethod
 from typing import Any, Protocol, TypeVar
 
+from msgspec import Struct
 from starlette.requests import Request
 
 Endpoint = Callable[..., Any]
@@ -18,15 +18,13 @@ Dependency = Callable[[Request], Awaitable[Any]]
 EndpointT = TypeVar("EndpointT", bound=Endpoint)
 
 
-@dataclass(frozen=True, slots=True)
-class Depends:
+class Depends(Struct, frozen=True):
     """Marks a parameter whose value a coroutine function computes from the request."""
 
     dependency: Dependency
 
 
-@dataclass(frozen=True, slots=True)
-class RouteSpec:
+class RouteSpec(Struct, frozen=True):
     """A declared route. `openapi_extra` is the result of `describe`."""
 
     path: str

@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
+from msgspec import Struct
+
 from api.types.registry import AuthConfig
 from registry.port import AuthProvider, DelegatedAuth, Registry
 
@@ -15,8 +17,7 @@ SMALL_FILE_BYTES = 16 << 20
 """The size limit for files read into memory, such as a Dockerfile or a `.dockerignore` file."""
 
 
-@dataclass(frozen=True, slots=True)
-class RegistryCredentials:
+class RegistryCredentials(Struct, frozen=True):
     """Credentials for a registry. If `username` is empty, `secret` is an identity token.
 
     If `provider` is set, both are empty: the client fetches tokens itself and does not reveal its

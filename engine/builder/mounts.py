@@ -10,10 +10,10 @@ import errno
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
+from msgspec import Struct
 
 from api.errors import Internal, SkepError
 from engine.adapters.images.disk_usage import measure_usage
@@ -35,8 +35,7 @@ StreamForwarder = Callable[[AsyncIterator[bytes]], Awaitable[AsyncIterator[bytes
 """Handles one socket connection: takes the received bytes, and returns the bytes to send."""
 
 
-@dataclass(frozen=True, slots=True)
-class FilePermissions:
+class FilePermissions(Struct, frozen=True):
     """The owner and permission bits of a file. The IDs are those inside the container."""
 
     uid: int = 0

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 import structlog
+from msgspec import Struct
 
 from api.types.containers import ContainerSummary
 from engine.containers.recent_exits import RecentExits
@@ -105,8 +106,7 @@ class LiveContainer:
             finished.set_result(None)
 
 
-@dataclass(frozen=True, slots=True)
-class CachedSummary:
+class CachedSummary(Struct, frozen=True):
     """A row of the container list, and the record that it was built from."""
 
     record: ContainerRecord

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import structlog
+from msgspec import Struct
 from msgspec.structs import replace
 
 from api.errors import Conflict, InvalidArgument
@@ -45,8 +45,7 @@ _RECURSIVE_READ_ONLY_SINCE = (5, 12)
 _SLAVE_PROPAGATIONS = frozenset({"slave", "rslave"})
 
 
-@dataclass(frozen=True, slots=True)
-class MountedRootfs:
+class MountedRootfs(Struct, frozen=True):
     """A mounted rootfs, and the container's user as resolved in it."""
 
     root: Path

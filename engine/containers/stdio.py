@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
-from dataclasses import dataclass
 from enum import Enum, auto
+
+from msgspec import Struct
 
 from api.frames import Stream, frame_header
 from api.http.hijack import Duplex
@@ -24,8 +25,7 @@ class StreamEndReason(Enum):
     DETACHED = auto()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StreamConfig:
+class StreamConfig(Struct, frozen=True, kw_only=True):
     """The streams that a client attaches to; `raw` sends output without frames, as for a TTY.
 
     `detach_keys` are only recognised in a terminal's input.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 import msgspec
 
@@ -19,8 +18,7 @@ _SECOND_NS = 1_000_000_000
 _TYPES_WITH_LEGACY_FIELDS = frozenset({"container", "image"})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class EventQuery:
+class EventQuery(msgspec.Struct, frozen=True, kw_only=True):
     """The parameters of `GET /events`; times are nanoseconds since the epoch, or None.
 
     `legacy` adds the `status`, `id` and `from` fields of API versions before 1.52.

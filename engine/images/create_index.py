@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from engine.core.images.index_document import as_attestation, create_descriptor, encode_index
@@ -22,8 +23,7 @@ from registry.core.digest import digest_of
 from registry.core.manifest import OCI_INDEX, OCI_MANIFEST, Descriptor, Manifest, OciPlatform
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PlatformImage:
+class PlatformImage(Struct, frozen=True, kw_only=True):
     """An image for one platform, with its attestation manifests (see `store_attestation`).
 
     The index refers to the image's stored layer blobs, without recompressing them.

@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from msgspec import Struct
+
 from api.references import Reference
 from engine.events.bus import EventBus
 from engine.images.store import ImageStore
@@ -20,8 +22,7 @@ if TYPE_CHECKING:
     from engine.images.access.limits import ImageAccess
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerImageRef:
+class ContainerImageRef(Struct, frozen=True):
     """The image that a container uses."""
 
     container_id: str

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Protocol
+
+from msgspec import Struct
 
 
 class ProgressOutput(Protocol):
@@ -41,8 +42,7 @@ class _NullProgress:
 NO_PROGRESS = _NullProgress()
 
 
-@dataclass(frozen=True, slots=True)
-class ProgressBar:
+class ProgressBar(Struct, frozen=True):
     """Implements `TransferListener`: reports one layer's transfer as a progress bar.
 
     `action` labels the bar ("Downloading", "Pushing"). `final_status`, if set, is reported once all

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass
 from functools import partial
+
+from msgspec import Struct
 
 from api.errors import InvalidArgument, NoSpaceLeft, NotFound
 from api.ids import short_id
@@ -54,8 +55,7 @@ class PlatformMismatch(NotFound):
         )
 
 
-@dataclass(frozen=True, slots=True)
-class _PullRequest:
+class _PullRequest(Struct, frozen=True):
     """The options of a pull; see `pull`.
 
     `platform` is the string that the client sent, or "" for the host's platform.
@@ -67,8 +67,7 @@ class _PullRequest:
     keep_other_platforms: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class _ResolvedImage:
+class _ResolvedImage(Struct, frozen=True):
     """An image in the registry: the manifest for the platform, its bytes, and its config."""
 
     manifest: Manifest

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from api.errors import InvalidArgument
 from engine.core.images.chain import chain_id, chain_ids
@@ -18,8 +19,7 @@ from registry.core.digest import digest_of
 from registry.core.manifest import MAX_LAYERS
 
 
-@dataclass(frozen=True, slots=True)
-class LayerBlob:
+class LayerBlob(Struct, frozen=True):
     """A layer with its blob in the store: the blob's digest, and its diff id."""
 
     digest: str

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from msgspec import Struct
 from msgspec.structs import replace
 
 from api.addresses import AddressOutside, AddressTaken, SubnetFull
@@ -40,8 +39,7 @@ class AliasesUnsupported(InvalidArgument):
         super().__init__("network-scoped aliases are only supported for user-defined networks")
 
 
-@dataclass(frozen=True, slots=True)
-class EndpointOwner:
+class EndpointOwner(Struct, frozen=True):
     """The container that an endpoint belongs to."""
 
     container_id: str

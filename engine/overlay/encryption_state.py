@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field
 
+from msgspec import Struct
+
 from api.types.overlay import OverlayKey
 from engine.core.overlay.esp import TunnelPath
 from engine.networks.record import OverlayRecord
 
 
-@dataclass(frozen=True, slots=True)
-class EncryptionSpec:
+class EncryptionSpec(Struct, frozen=True):
     """The desired IPsec configuration.
 
     tunnels:  the (VNI, UDP port) of each encrypted tunnel.

@@ -7,11 +7,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
+from msgspec import Struct
+
 from engine.core.runtime.id_maps import IdMaps
 
 
-@dataclass(frozen=True, slots=True)
-class RunningRootfs:
+class RunningRootfs(Struct, frozen=True):
     """The rootfs of a running container, as seen from its mount namespace.
 
     `root` is its path on the host. `hidden` are the virtual file systems to skip, such as /proc.
@@ -33,8 +34,7 @@ class BindMount:
     read_only: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class StoppedRootfs:
+class StoppedRootfs(Struct, frozen=True):
     """The mounted rootfs of a stopped container.
 
     `binds` are its other mounts, ordered so that a parent directory precedes its children.
@@ -51,8 +51,7 @@ class StoppedRootfs:
 RootfsView = RunningRootfs | StoppedRootfs
 
 
-@dataclass(frozen=True, slots=True)
-class FileInfo:
+class FileInfo(Struct, frozen=True):
     """The lstat result of a path.
 
     For a symlink, `link_target` is the resolved target inside the container.
@@ -64,8 +63,7 @@ class FileInfo:
     link_target: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class ExtractRequest:
+class ExtractRequest(Struct, frozen=True):
     """Where and how to extract a tar; `path` is an absolute directory in the container.
 
     `no_overwrite_dir_non_dir` forbids replacing a directory with a file, or the reverse. `owner`
@@ -77,8 +75,7 @@ class ExtractRequest:
     owner: tuple[int, int] | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class LayerPaths:
+class LayerPaths(Struct, frozen=True):
     """A writable layer, and its lower layers, top first.
 
     `placeholders` are mount points that the engine created, which do not count as changes. For
@@ -91,8 +88,7 @@ class LayerPaths:
     ids: IdMaps | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class FileChange:
+class FileChange(Struct, frozen=True):
     """A path that differs from the image; `kind` is 0 (modified), 1 (added) or 2 (deleted)."""
 
     path: str

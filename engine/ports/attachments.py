@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
+from msgspec import Struct
 
-@dataclass(frozen=True, slots=True)
-class AssignedAddresses:
+
+class AssignedAddresses(Struct, frozen=True):
     """The addresses (without prefix length) that the managers assigned on one network."""
 
     network_id: str

@@ -10,6 +10,8 @@ from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Protocol
 
+from msgspec import Struct
+
 from engine.core.networks.firewall import MasqueradedClients, NetworkRules, PortMapping
 from engine.core.runtime.id_maps import IdMaps
 
@@ -50,8 +52,7 @@ class LinkSpec:
     sysctls: tuple[tuple[str, str], ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class BridgeSpec:
+class BridgeSpec(Struct, frozen=True, kw_only=True):
     """A bridge with the host's addresses on it, in CIDR form."""
 
     name: str
@@ -60,16 +61,14 @@ class BridgeSpec:
     mtu: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DefaultRoute:
+class DefaultRoute(Struct, frozen=True, kw_only=True):
     """A default route: its interface and its gateway."""
 
     link: str
     gateway: str
 
 
-@dataclass(frozen=True, slots=True)
-class UserNamespace:
+class UserNamespace(Struct, frozen=True):
     """The user namespace that owns a network namespace.
 
     It is the existing namespace at `path` if that is set, or else a new one with the ID maps `ids`.

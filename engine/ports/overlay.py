@@ -10,6 +10,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from msgspec import Struct
+
 from api.errors import SkepError
 from engine.core.networks.nft_batch import INET
 from engine.core.overlay import esp
@@ -96,8 +98,7 @@ class Encryption(Protocol):
         """Apply a change. Deleting an absent entry is not an error. Errors: Internal."""
 
 
-@dataclass(frozen=True, slots=True)
-class NftTransaction:
+class NftTransaction(Struct, frozen=True):
     """An nftables transaction for the sandbox `key`."""
 
     key: str

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final, Literal, Protocol
+
+from msgspec import Struct
 
 RecordKind = Literal[
     "container",
@@ -47,8 +48,7 @@ Records of the other kinds are caches, or are rebuilt after a reboot.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class RecordChange:
+class RecordChange(Struct, frozen=True):
     """A change to one record. A `document` of None deletes the record."""
 
     kind: RecordKind

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
+
+from msgspec import Struct
 
 from engine.settings import RuntimeBinary
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MonitorSpec:
+class MonitorSpec(Struct, frozen=True, kw_only=True):
     """The options for creating a container under a monitor (conmon).
 
     `bundle` is the OCI bundle, in which the monitor also keeps its sockets and state files.
@@ -29,8 +29,7 @@ class MonitorSpec:
     leave_stdin_open: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ExecSpec:
+class ExecSpec(Struct, frozen=True, kw_only=True):
     """A process to start in a running container.
 
     `directory` belongs to the exec: it holds process.json (an OCI process object), and becomes the
@@ -45,8 +44,7 @@ class ExecSpec:
     stdin: bool
 
 
-@dataclass(frozen=True, slots=True)
-class MonitoredProcess:
+class MonitoredProcess(Struct, frozen=True):
     """The pids of a monitor and its process, saved so that a restarted daemon can find them.
 
     `monitor_start` is the monitor's start time (field 22 of /proc/PID/stat), to detect pid reuse.
@@ -58,8 +56,7 @@ class MonitoredProcess:
     pid: int
 
 
-@dataclass(frozen=True, slots=True)
-class MonitorExit:
+class MonitorExit(Struct, frozen=True):
     """The exit of a process; `exit_code` is None if the monitor died without reporting one.
 
     The code is 128+n after signal n. `finished_ns` is since the epoch.

@@ -6,9 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from msgspec import Struct
 
-@dataclass(frozen=True, slots=True)
-class StatsTarget:
+
+class StatsTarget(Struct, frozen=True):
     """A container whose counters to read; `pid` is its init process."""
 
     container_id: str

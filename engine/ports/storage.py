@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
+
+from msgspec import Struct
 
 
 class CompressedStream(Protocol):
@@ -128,8 +129,7 @@ class BlobStore(Protocol):
         """Delete incomplete files and all blobs except `keep`, at startup."""
 
 
-@dataclass(frozen=True, slots=True)
-class Layer:
+class Layer(Struct, frozen=True):
     """An unpacked layer: its diff id, its chain id (OCI image spec), and its size in bytes."""
 
     diff_id: str

@@ -6,6 +6,8 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
+from msgspec import Struct
+
 from engine.events.bus import EventBus
 from engine.ports.cluster import ClusterProvider, NoCluster
 from engine.ports.host import Host
@@ -13,8 +15,7 @@ from engine.settings import LiveSettings
 from process.clock import Clock
 
 
-@dataclass(frozen=True, slots=True)
-class ObjectCounts:
+class ObjectCounts(Struct, frozen=True):
     """The numbers of containers, by state, and of images."""
 
     running: int = 0
@@ -23,8 +24,7 @@ class ObjectCounts:
     images: int = 0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DiskUsage:
+class DiskUsage(Struct, frozen=True, kw_only=True):
     """The disk usage of one object type; sizes are in bytes, and `items` are API objects."""
 
     items: Sequence[Any] = ()

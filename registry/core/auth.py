@@ -44,8 +44,7 @@ class Challenge:
     parameters: Mapping[str, str] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class BearerToken:
+class BearerToken(msgspec.Struct, frozen=True):
     """A bearer token, valid for `ttl_s` seconds from now, with an optional refresh token."""
 
     value: str

@@ -13,8 +13,9 @@ import os
 import posixpath
 import shutil
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound
 from engine.adapters.images.byte_queue import read_in_thread
@@ -31,8 +32,7 @@ _MAX_HOLES_BYTES = 32 << 30
 _ZEROS = memoryview(bytes(1 << 20))
 
 
-@dataclass(frozen=True, slots=True)
-class _StagedFile:
+class _StagedFile(Struct, frozen=True):
     path: Path
     digest: str
     size: int

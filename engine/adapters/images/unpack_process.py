@@ -6,7 +6,6 @@ import asyncio
 import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -35,8 +34,7 @@ class _WorkerMessage(msgspec.Struct, frozen=True):
     size: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class UnpackResult:
+class UnpackResult(msgspec.Struct, frozen=True):
     """An unpacked layer's diff id, and the size of its files."""
 
     diff_id: str

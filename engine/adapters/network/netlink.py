@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import socket
 import struct
-from dataclasses import dataclass
 from ipaddress import ip_address, ip_interface, ip_network
+
+from msgspec import Struct
 
 from engine.adapters.network.netlink_attributes import (
     IFINFOMSG,
@@ -59,8 +60,7 @@ _TABLE_MAIN, _PROTOCOL_BOOT, _TYPE_UNICAST, _SCOPE_LINK = 254, 3, 1, 253
 _ANY_SCOPE = 255
 
 
-@dataclass(frozen=True, slots=True)
-class LinkInfo:
+class LinkInfo(Struct, frozen=True):
     """A network interface, as the kernel reports it.
 
     master:  the index of its bridge, or 0 if it has none.

@@ -10,7 +10,8 @@ import socket
 import struct
 import threading
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from engine.adapters.network.netlink_attributes import (
     IFINFOMSG,
@@ -30,8 +31,7 @@ _TIMEOUT_S = 20.0
 _HEADER = struct.Struct("=IHHII")
 
 
-@dataclass(frozen=True, slots=True)
-class NetlinkMessage:
+class NetlinkMessage(Struct, frozen=True):
     """A netlink request with its message type, flags and payload."""
 
     kind: int

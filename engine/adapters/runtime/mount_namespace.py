@@ -11,8 +11,9 @@ import errno
 import os
 import stat
 from contextlib import ExitStack
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from engine.adapters.mounts import unshare_mounts
 from engine.adapters.openat2 import open_in_root
@@ -26,8 +27,7 @@ class ContainerGone(OSError):
     """The container exited before its rootfs was entered."""
 
 
-@dataclass(frozen=True, slots=True)
-class RootfsHandle:
+class RootfsHandle(Struct, frozen=True):
     """File descriptors that keep a rootfs and its mounts accessible until `close`.
 
     `user` refers to the user namespace of a running container, if it has its own.

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import importlib
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
+
+from msgspec import Struct
 
 from api.access.control import CallCheck
 from api.access.request import AccessRequest
@@ -23,8 +24,7 @@ TraceEncoder = Callable[[Sequence[ProgressEvent]], Iterable[bytes]]
 """Encodes progress events as serialized `StatusResponse` messages."""
 
 
-@dataclass(frozen=True, slots=True)
-class BuildPeer:
+class BuildPeer(Struct, frozen=True):
     """The client of a connection.
 
     user:      its name in grants; "" for local root, and without a policy.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from engine.builder.plan.options import CPU_PERIOD_US
 
@@ -10,8 +10,7 @@ from engine.builder.plan.options import CPU_PERIOD_US
 SWAP_FILES = frozenset({"memory.memsw.limit_in_bytes", "memory.swap.max"})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CgroupLimits:
+class CgroupLimits(Struct, frozen=True, kw_only=True):
     """Limits for all steps of a build together; 0 means no limit. Swap counts as memory."""
 
     memory_bytes: int = 0

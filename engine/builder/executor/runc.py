@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import structlog
+from msgspec import Struct
 
 from api.errors import Internal
 from engine.adapters.runtime import pidfd
@@ -145,8 +146,7 @@ class ForegroundRunner:
         return _Process(process.pid, process_fd, read_ends)
 
 
-@dataclass(frozen=True, slots=True)
-class _Process:
+class _Process(Struct, frozen=True):
     """The runtime's process: its PID, its pidfd, and the pipes of stdout and stderr."""
 
     pid: int

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from pathlib import Path
 
+from msgspec import Struct
 
-@dataclass(frozen=True, slots=True)
-class FileTree:
+
+class FileTree(Struct, frozen=True):
     """A file tree to read; paths and links are resolved as if the directory `root` were /.
 
     `layers` are the directories that make up `root`, topmost first; a plain directory is its own
@@ -19,8 +19,7 @@ class FileTree:
     layers: tuple[Path, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class NewLayer:
+class NewLayer(Struct, frozen=True):
     """A layer that is written directly to an overlayfs upper directory, without a mount.
 
     `upper` is initially empty; its parent directory holds the workers' temporary files. `lower`

@@ -12,8 +12,9 @@ import errno
 import os
 import stat
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from engine.adapters.openat2 import open_in_root
 from engine.adapters.tree_copy import copy_metadata
@@ -23,8 +24,7 @@ _DIRECTORY_MODE = 0o755
 _DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
-@dataclass(frozen=True, slots=True)
-class MountStub:
+class MountStub(Struct, frozen=True):
     """A file or directory that must exist in the rootfs as a mount point, but not in the layer."""
 
     path: str

@@ -11,8 +11,9 @@ import os
 import secrets
 from collections.abc import AsyncIterator, Sequence
 from contextlib import ExitStack, asynccontextmanager
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from api.errors import InvalidArgument
 from engine.adapters.images.disk_usage import measure_usage
@@ -27,8 +28,7 @@ from registry.core.manifest import MAX_LAYERS
 _VOLATILE = ",volatile"
 
 
-@dataclass(frozen=True, slots=True)
-class DiskSpace:
+class DiskSpace(Struct, frozen=True):
     """The total and free bytes of a file system."""
 
     total_bytes: int

@@ -13,10 +13,12 @@ import shlex
 import shutil
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from urllib.parse import urlsplit
 from weakref import WeakValueDictionary
+
+from msgspec import Struct
 
 from api.errors import InvalidArgument, NotFound, Unsupported
 from api.url_credentials import redact_credentials, strip_credentials
@@ -72,8 +74,7 @@ class GitNotInstalled(Unsupported):
         )
 
 
-@dataclass(frozen=True, slots=True)
-class _Revision:
+class _Revision(Struct, frozen=True):
     """A resolved Git ref.
 
     `ref` is its full name. `tag_object` is the object that it points to directly, which differs

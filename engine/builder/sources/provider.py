@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+from msgspec import Struct
+
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.git_url import GitUrl
 
@@ -40,8 +42,7 @@ class GitCredentials:
     header: str = field(default="", repr=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CachedSource:
+class CachedSource(Struct, frozen=True, kw_only=True):
     """A download that is cached for later builds. Times are Unix nanoseconds."""
 
     id: str

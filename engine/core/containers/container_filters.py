@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
+from msgspec import Struct
+
 from api.errors import InvalidArgument
 from api.filters import Filters, InvalidFilter, has_labels
 from api.name_patterns import matches_any
@@ -23,8 +25,7 @@ _HEALTH_STATUSES = frozenset({"none", "starting", "healthy", "unhealthy"})
 _PORT_COUNT = 65536
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class FilterAttributes:
+class FilterAttributes(Struct, frozen=True, kw_only=True):
     """The attributes of a container that filters compare.
 
     `images` are the ids of its image and of that image's ancestors. `volumes` are the names,

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from api.errors import InvalidArgument
 from api.filters import Filters, passes_label_filters
@@ -17,8 +18,7 @@ from engine.core.timestamps import parse_timestamp, parse_until
 LIST_FILTERS = frozenset({"dangling", "label", "label!", "before", "since", "reference", "until"})
 
 
-@dataclass(frozen=True, slots=True)
-class ImageFilterFields:
+class ImageFilterFields(Struct, frozen=True):
     """The attributes of an image that filters compare; `created` is RFC 3339 or ""."""
 
     created: str

@@ -6,23 +6,22 @@ Source:  the rules that `docker rmi` documents, with the messages that clients m
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from api.errors import Conflict
 from api.ids import short_id
 from api.references import Reference
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerUse:
+class ContainerUse(Struct, frozen=True):
     """A container that uses the image."""
 
     container_id: str
     running: bool
 
 
-@dataclass(frozen=True, slots=True)
-class RemovalPlan:
+class RemovalPlan(Struct, frozen=True):
     """The references to untag, and whether to delete the image too."""
 
     untag: Sequence[Reference]

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from api.errors import InvalidArgument, NotFound
 from engine.core.images.chain import chain_ids
@@ -35,8 +36,7 @@ class Schema1Unsupported(InvalidArgument):
         )
 
 
-@dataclass(frozen=True, slots=True)
-class LayerPlan:
+class LayerPlan(Struct, frozen=True):
     """One layer of a pull.
 
     `is_fetched` and `is_unpacked` say whether its blob and its unpacked files exist locally.

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from engine.core.logs import fluentd, gelf, journald, syslog
 from engine.core.logs.line_reader import LogLine
@@ -14,8 +15,7 @@ Options = Mapping[str, str]
 LineEncoder = Callable[[LogLine], list[bytes]]
 
 
-@dataclass(frozen=True, slots=True)
-class LogDriver:
+class LogDriver(Struct, frozen=True):
     """A remote log driver: its options, its servers in the order to try them, and its encoder.
 
     `check_options` raises InvalidArgument for invalid values; `list_servers` and `create_encoder`

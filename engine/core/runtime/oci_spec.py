@@ -11,6 +11,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from msgspec import Struct
+
 from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig, DeviceMapping, HostConfig, Ulimit
 from engine.core.runtime import capabilities, seccomp
@@ -43,8 +45,7 @@ _UINT64_MASK = 0xFFFFFFFFFFFFFFFF  # converts a ulimit of -1 to RLIM_INFINITY
 _DESCRIPTOR_PATH = re.compile(r"/proc/(self|thread-self|[0-9]+)(/task/[0-9]+)?/(fd|cwd|root)(/|$)")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Namespaces:
+class Namespaces(Struct, frozen=True, kw_only=True):
     """A container's namespaces: each is "" (new), "host", or a path to join (/proc/PID/ns/ipc).
 
     The runtime never creates the user namespace, which must already own the network namespace.

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from api.errors import InvalidArgument
 
 _MAX_ID = 2**31 - 1
 
 
-@dataclass(frozen=True, slots=True)
-class ProcessUser:
+class ProcessUser(Struct, frozen=True):
     """A process's uid, gid and supplementary groups, without duplicates."""
 
     uid: int = 0

@@ -7,6 +7,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from heapq import heapify, heappop, heappush
 
+from msgspec import Struct
+
 from api.errors import InvalidArgument
 
 REGULAR = "regular"  # a step's layer
@@ -18,8 +20,7 @@ _FLAG_FILTERS = ("inuse", "shared", "private", "mutable", "immutable")
 _TEXT_FILTERS = ("id", "parent", "parents", "type", "description")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CacheUsage:
+class CacheUsage(Struct, frozen=True, kw_only=True):
     """A cache entry as `docker buildx du` lists it. `size` is in bytes.
 
     A shared entry also belongs to an image, so pruning it frees no space. An entry depends on its
