@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from functools import partialmethod
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from msgspec import Struct
 from starlette.requests import Request
 
 Endpoint = Callable[..., Any]
 Dependency = Callable[[Request], Awaitable[Any]]
-EndpointT = TypeVar("EndpointT", bound=Endpoint)
+_Decorator = Callable[[Endpoint], Endpoint]
 
 
 class Depends(Struct, frozen=True):
@@ -41,20 +40,34 @@ class Router:
 
     def route(
         self, methods: Collection[str], path: str, openapi_extra: Mapping[str, Any] | None = None
-    ) -> Callable[[EndpointT], EndpointT]:
+    ) -> _Decorator:
         """Return a decorator that adds a route."""
 
-        def add(endpoint: EndpointT) -> EndpointT:
+        def add(endpoint: Endpoint) -> Endpoint:
             self.routes.append(RouteSpec(path, endpoint, methods, openapi_extra))
             return endpoint
 
         return add
 
-    get = partialmethod(route, ("GET",))
-    head = partialmethod(route, ("HEAD",))
-    post = partialmethod(route, ("POST",))
-    put = partialmethod(route, ("PUT",))
-    delete = partialmethod(route, ("DELETE",))
+    def get(self, path: str, openapi_extra: Mapping[str, Any] | None = None) -> _Decorator:
+        """Return a decorator that adds a GET route."""
+        return self.route(("GET",), path, openapi_extra)
+
+    def head(self, path: str, openapi_extra: Mapping[str, Any] | None = None) -> _Decorator:
+        """Return a decorator that adds a HEAD route."""
+        return self.route(("HEAD",), path, openapi_extra)
+
+    def post(self, path: str, openapi_extra: Mapping[str, Any] | None = None) -> _Decorator:
+        """Return a decorator that adds a POST route."""
+        return self.route(("POST",), path, openapi_extra)
+
+    def put(self, path: str, openapi_extra: Mapping[str, Any] | None = None) -> _Decorator:
+        """Return a decorator that adds a PUT route."""
+        return self.route(("PUT",), path, openapi_extra)
+
+    def delete(self, path: str, openapi_extra: Mapping[str, Any] | None = None) -> _Decorator:
+        """Return a decorator that adds a DELETE route."""
+        return self.route(("DELETE",), path, openapi_extra)
 
 
 class AnyRouter(Protocol):
