@@ -140,7 +140,7 @@ class ApiMiddleware:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request; never raises.
 
-        Each request runs in its own task, which is cancelled only at server shutdown. Cancellation
+        A request's task is cancelled at server shutdown, or when it loses its rights. Cancellation
         closes the connection, and is not propagated.
         """
         if scope["type"] != "http":
