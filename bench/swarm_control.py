@@ -63,7 +63,7 @@ class Measurement:
         if self.at_most is not None:
             target = f"at most {self.at_most:g}"
         mark = "MISSED" if self.is_missed else ""
-        return f"{self.name:<62} {self.value:>10.2f} {self.unit:<4} {target:<16} {mark}".rstrip()
+        return f"{self.name:<70} {self.value:>10.2f} {self.unit:<4} {target:<16} {mark}".rstrip()
 
 
 @dataclass(frozen=True)
@@ -81,11 +81,13 @@ class RateCase:
     target: float
     host: int = 0
 
-    def run(self, swarm: Swarm, seconds: float) -> float:
-        """Return the operations per second."""
+    def run(self, swarm: Swarm, seconds: float) -> tuple[float, float]:
+        """Return the operations per second, and the swarm's CPU time for each in µs."""
         path = str(swarm.hosts[self.host].socket)
         clients = [self.create_client(path) for _ in range(self.connections)]
-        return run_load(path, clients, seconds).rate
+        before_s = swarm.cpu_s()
+        result = run_load(path, clients, seconds)
+        return result.rate, (swarm.cpu_s() - before_s) / len(result.durations_s) * 1e6
 
 
 _ONE_MANAGER = [
@@ -142,20 +144,19 @@ def measure_list(path: str, name: str) -> Measurement:
     return Measurement(title, median_ms * 300 / count, "ms", at_most=5.0)
 
 
-def compare(case: RateCase, contenders: Sequence[Swarm], rounds: int) -> list[Measurement]:
-    """Return each swarm's median rate, and the ratio if there is a dockerd."""
+def compare(case: RateCase, contenders: Sequence[Swarm], rounds: int) -> Iterator[Measurement]:
+    """Yield each swarm's median rate and CPU time, and the ratio of rates if there is a dockerd."""
     for swarm in contenders:
         case.run(swarm, _WARM_UP_S)
     samples = [[case.run(swarm, _ROUND_S) for swarm in contenders] for _ in range(rounds)]
-    title = f"{len(contenders[0].hosts)} managers, {case.name} x{case.connections}"
-    results = [
-        Measurement(f"{title}: {swarm.name}", statistics.median(rates), "/s")
-        for swarm, rates in zip(contenders, zip(*samples, strict=True), strict=True)
-    ]
-    if len(results) == 2:
-        ratio = results[0].value / results[1].value
-        results.append(Measurement(f"{title}: ratio", ratio, "", at_least=case.target))
-    return results
+    title = f"{case.name}, {case.connections} at a time"
+    rates = []
+    for swarm, results in zip(contenders, zip(*samples, strict=True), strict=True):
+        rate, cpu_us = map(statistics.median, zip(*results, strict=True))
+        rates.append(rate)
+        yield Measurement(f"{title}: {swarm.name} ({cpu_us:.0f} µs CPU)", rate, "/s")
+    if len(rates) == 2:
+        yield Measurement(f"{title}: ratio", rates[0] / rates[1], "", at_least=case.target)
 
 
 def measure_daemons(

@@ -58,16 +58,18 @@ class ManagerProxy:
         self._app = app
         self._env = env
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request.
 
         Errors:  NotManager, ManagerRequired, SwarmLocked, ManagerNotReady and others if the local
                  manager is unavailable.
         """
-        app = self._app
-        if _is_for_manager(scope["method"], scope["path"]):
-            app = await relay_to_manager(self._env, Request(scope, receive, send))
-        await app(scope, receive, send)
+        is_for_manager = _is_for_manager(scope["method"], scope["path"])
+        return (self._relay if is_for_manager else self._app)(scope, receive, send)
+
+    async def _relay(self, scope: Scope, receive: Receive, send: Send) -> None:
+        response = await relay_to_manager(self._env, Request(scope, receive, send))
+        await response(scope, receive, send)
 
 
 def _is_for_manager(method: str, path: str) -> bool:

@@ -5,6 +5,8 @@ The manager finds the task, and reaches its node through a tunnel: see `manager.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable
+
 from starlette.requests import Request
 from starlette.types import ASGIApp, Receive, Scope, Send
 
@@ -27,14 +29,16 @@ class TaskProxy:
         self._env = env
         self._containers = containers
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request."""
-        app = self._app
-        if (operation := self._find_remote_operation(scope)) is not None:
-            may_hijack = operation.transfer is Transfer.HIJACK
-            request = Request(scope, receive, send)
-            app = await relay_to_manager(self._env, request, may_hijack=may_hijack)
-        await app(scope, receive, send)
+        if (operation := self._find_remote_operation(scope)) is None:
+            return self._app(scope, receive, send)
+        return self._relay(operation, Request(scope, receive, send), send)
+
+    async def _relay(self, operation: Operation, request: Request, send: Send) -> None:
+        may_hijack = operation.transfer is Transfer.HIJACK
+        response = await relay_to_manager(self._env, request, may_hijack=may_hijack)
+        await response(request.scope, request.receive, send)
 
     def _find_remote_operation(self, scope: Scope) -> Operation | None:
         if not scope["path"].startswith(_PREFIXES) or TUNNELLED_KEY in scope["state"]:

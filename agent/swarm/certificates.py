@@ -106,18 +106,14 @@ class NodeCertificates:
     @property
     def expiry_s(self) -> float:
         """The certificate's expiry in seconds since the epoch; 0 without one."""
-        return (
-            0.0
-            if self._public_certificate is None
-            else self._public_certificate.not_after.timestamp()
-        )
+        return 0.0 if self._public_certificate is None else self._public_certificate.expiry_s
 
     @property
     def is_expired(self) -> bool:
         """Whether the certificate has expired."""
         return (
             self._public_certificate is not None
-            and self._now() > self._public_certificate.not_after
+            and self._clock.now_ns() / 1e9 > self._public_certificate.expiry_s
         )
 
     def tls_info(self) -> TLSInfo:
@@ -340,7 +336,7 @@ class _PublicCertificate:
     chain: bytes
     leaf: x509.Certificate
     identity: Identity
-    not_after: datetime
+    expiry_s: float
     renew_at: datetime
 
 
@@ -352,7 +348,7 @@ def _parse_public_certificate(roots: bytes, chain: bytes, jitter: float) -> _Pub
         chain,
         leaf,
         parse_identity(leaf),
-        not_after,
+        not_after.timestamp(),
         compute_renewal_time(not_before, not_after, jitter),
     )
 

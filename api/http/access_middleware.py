@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable
 from functools import partial
 
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from api.access.control import AccessControl
 from api.access.operation import Transfer
+from api.access.principal import Principal
 from api.access.request import AccessRequest
 from api.http.held_response import HeldResponse
 from api.http.principals import ACCESS_KEY, get_principal
@@ -20,14 +22,17 @@ class AccessMiddleware:
         self._app = app
         self._access = access
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request. Errors: those of `AccessControl.check`, and of the route."""
         principal = get_principal(scope)
-        path = scope["path"]
-        if not self._access.is_needed(principal, path):
-            await self._app(scope, receive, send)
-            return
-        check = self._access.check(principal, scope["method"], path, scope["query_string"])
+        if self._access.is_needed(principal, scope["path"]):
+            return self._serve_checked(principal, scope, receive, send)
+        return self._app(scope, receive, send)
+
+    async def _serve_checked(
+        self, principal: Principal, scope: Scope, receive: Receive, send: Send
+    ) -> None:
+        check = self._access.check(principal, scope["method"], scope["path"], scope["query_string"])
         async with check as request:
             scope["state"][ACCESS_KEY] = request
             if request is not None and request.owned is not None and request.owned.id:

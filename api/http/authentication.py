@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable
 from contextlib import asynccontextmanager
 from typing import Final
 
@@ -42,18 +42,20 @@ class AuthenticationGate:
         self._failures = FailureLimiter()
         self._accepted_tokens: set[Principal] = set()
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request. Errors: Unauthenticated, PageNotFound, BodyTooLarge."""
-        if scope["client"] is not None:
-            principal, state = get_principal(scope), scope["state"]
-            if principal.kind is PrincipalKind.TOKEN and principal not in self._accepted_tokens:
-                await self._limit_guesses(principal, scope["method"], scope["path"])
-            if self._is_unknown(principal):
-                self._accepted_tokens.discard(principal)
-                await self._require_public(principal, scope["method"], scope["path"])
-                receive = await _buffer_body(scope, receive)
-            elif ON_AUTHENTICATED_KEY in state and principal.kind is not PrincipalKind.ANONYMOUS:
-                state[ON_AUTHENTICATED_KEY]()
+        return (self._app if scope["client"] is None else self._serve_tcp)(scope, receive, send)
+
+    async def _serve_tcp(self, scope: Scope, receive: Receive, send: Send) -> None:
+        principal, state = get_principal(scope), scope["state"]
+        if principal.kind is PrincipalKind.TOKEN and principal not in self._accepted_tokens:
+            await self._limit_guesses(principal, scope["method"], scope["path"])
+        if self._is_unknown(principal):
+            self._accepted_tokens.discard(principal)
+            await self._require_public(principal, scope["method"], scope["path"])
+            receive = await _buffer_body(scope, receive)
+        elif ON_AUTHENTICATED_KEY in state and principal.kind is not PrincipalKind.ANONYMOUS:
+            state[ON_AUTHENTICATED_KEY]()
         await self._app(scope, receive, send)
 
     def _is_unknown(self, principal: Principal) -> bool:

@@ -57,15 +57,14 @@ class Dispatcher:
             self._routes.add(method, spec.path, route)
         return True
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request."""
         match = self._routes.find(scope["method"], scope["path"])
         if match is None:
-            await self._fallback(scope, receive, send)
-            return
+            return self._fallback(scope, receive, send)
         route, arguments = match
         scope["path_params"] = arguments
-        await route.serve(dict(arguments), scope, receive, send)
+        return route.serve(dict(arguments), scope, receive, send)
 
 
 def _to_simple_route(spec: RouteSpec) -> Route | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
 from starlette.requests import Request
@@ -44,17 +44,17 @@ class FeatureGate:
         self._leadership = leadership
         self._max_feature_schema = max(feature.schema for feature in FEATURES)
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request. Errors: FeatureUnavailable, InvalidArgument, Unavailable."""
-        if (
-            scope["method"] not in READ_METHODS
-            and self._store.view().schema < self._max_feature_schema
-        ):
-            request = Request(scope, receive)
-            body = await read_body(request)
-            await self._check(request, body)
-            receive = replay_body(body, receive)
-        await self._app(scope, receive, send)
+        if scope["method"] in READ_METHODS or self._store.view().schema >= self._max_feature_schema:
+            return self._app(scope, receive, send)
+        return self._serve_checked(scope, receive, send)
+
+    async def _serve_checked(self, scope: Scope, receive: Receive, send: Send) -> None:
+        request = Request(scope, receive)
+        body = await read_body(request)
+        await self._check(request, body)
+        await self._app(scope, replay_body(body, receive), send)
 
     async def _check(self, request: Request, body: bytes) -> None:
         view = self._store.view()

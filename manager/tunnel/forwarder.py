@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import closing
 from http import HTTPStatus
 
@@ -54,11 +54,11 @@ class TunnelForwarder:
         self._finder = TaskFinder()
         self._interrupted_execs: deque[str] = deque(maxlen=REMEMBERED_EXECS)
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request. Errors: NoSuchContainer, NoSuchExec, Unavailable, Conflict."""
         match = find_operation(scope["method"], scope["path"])
         is_tunnelled = match is not None and match[0].is_tunnelled
-        await (self._checked_app if is_tunnelled else self._app)(scope, receive, send)
+        return (self._checked_app if is_tunnelled else self._app)(scope, receive, send)
 
     async def _forward(self, scope: Scope, receive: Receive, send: Send) -> None:
         # The access check may have replaced the client's reference by the id of its task.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
 from starlette.types import ASGIApp, Receive, Scope, Send
@@ -35,11 +35,11 @@ class PluginGate:
         self._names: tuple[str, ...] = ()
         self._chain = app
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request. Errors: those of `PluginChain`."""
         if (names := self._get_names()) != self._names:
             self._chain, self._names = self._create_chain(names) if names else self._app, names
-        await self._chain(scope, receive, send)
+        return self._chain(scope, receive, send)
 
     def _create_chain(self, names: tuple[str, ...]) -> ASGIApp:
         from api.plugins.authorization.chain import PluginChain  # noqa: PLC0415 - off by default

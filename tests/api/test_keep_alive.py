@@ -1,0 +1,95 @@
+"""The task and the idle timer that the requests of a connection share."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from starlette.responses import Response
+
+from api.http.app import Api
+from api.http.bodies import EmptyResponse
+from api.http.routing import Router
+from tests.api.served import Client, serve
+
+
+class Routes:
+    """Records the task of each request. `/linger` goes on after its response, `/wait` before."""
+
+    def __init__(self) -> None:
+        self.tasks: list[asyncio.Task[object]] = []
+        self.released = asyncio.Event()
+        self.app = Api()
+        router = Router()
+
+        @router.get("/quick")
+        async def quick() -> Response:
+            self.tasks.append(asyncio.current_task())
+            return EmptyResponse()
+
+        @router.get("/linger")
+        async def linger() -> Response:
+            async def respond(scope, receive, send) -> None:
+                await (await quick())(scope, receive, send)
+                await self.released.wait()
+
+            return respond
+
+        @router.get("/wait")
+        async def wait() -> Response:
+            await self.released.wait()
+            return EmptyResponse()
+
+        self.app.include_router(router)
+
+
+@pytest.fixture
+async def routes() -> Routes:
+    return Routes()
+
+
+@pytest.fixture
+async def client(routes: Routes, tmp_path: Path) -> AsyncIterator[Client]:
+    async with serve(routes.app, tmp_path / "api.sock") as client:
+        yield client
+
+
+async def get_in_turn(client: Client, *paths: str) -> None:
+    reader, writer = await client.open()
+    with closing(writer):
+        for path in paths:
+            writer.write(f"GET {path} HTTP/1.1\r\n\r\n".encode())
+            assert b" 204 " in await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), 20)
+
+
+async def test_requests_share_a_task_that_ends_with_their_connection(client, routes) -> None:
+    await get_in_turn(client, "/quick", "/quick", "/quick")
+
+    (task,) = set(routes.tasks)
+    await asyncio.wait_for(task, 20)
+
+
+async def test_request_does_not_wait_for_the_cleanup_of_the_previous_one(client, routes) -> None:
+    await get_in_turn(client, "/linger", "/quick")
+    routes.released.set()
+
+    assert len(set(routes.tasks)) == 2
+    await asyncio.wait_for(asyncio.gather(*routes.tasks), 20)
+
+
+async def test_idle_timer_closes_a_connection_only_between_requests(
+    routes, tmp_path, monkeypatch
+) -> None:
+    monkeypatch.setattr("api.http.server.KEEP_ALIVE_S", 0.2)
+    async with serve(routes.app, tmp_path / "api.sock") as client, asyncio.timeout(20):
+        busy_reader, busy = await client.open()
+        busy.write(b"GET /wait HTTP/1.1\r\n\r\n")
+        idle_reader, idle = await client.open()
+        with closing(busy), closing(idle):
+            assert await idle_reader.read() == b""
+            routes.released.set()
+
+            assert b" 204 " in await busy_reader.read()
