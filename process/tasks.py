@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any, ParamSpec, TypeVar
 
 T = TypeVar("T")
@@ -56,7 +58,9 @@ async def finish_in_thread(work: Callable[P, T], /, *args: P.args, **kwargs: P.k
 
     Use it for all work that changes files or the kernel's state; `asyncio.to_thread` is for reads.
     """
-    return await run_to_completion(asyncio.to_thread(work, *args, **kwargs))
+    # Unlike `asyncio.to_thread`, a future needs no task, which saves two rounds of the event loop.
+    call = partial(contextvars.copy_context().run, work, *args, **kwargs)
+    return await run_to_completion(asyncio.get_running_loop().run_in_executor(None, call))
 
 
 async def wait_first(*awaitables: Awaitable[T]) -> T:

@@ -73,7 +73,9 @@ class BindMountPinner:
 
     async def release(self, container_id: str) -> None:
         """Unmount and delete all of a container's pinned paths, if any."""
-        await _run_in_thread(lambda: _release(self._root / container_id))
+        directory = self._root / container_id
+        if directory.exists():  # most containers have none, and need no thread
+            await _run_in_thread(lambda: _release(directory))
 
     async def list_ids(self) -> set[str]:
         """Return the containers that have pinned paths."""

@@ -30,12 +30,8 @@ _SYSTEMD_RESOLV_CONF = Path("/run/systemd/resolve/resolv.conf")
 async def write_etc_files(
     env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None
 ) -> None:
-    """Write the files, unless the container shares another container's network and files.
-
-    The container's directory is created in any case, because it also holds the log.
-    """
+    """Write the files, unless the container shares another container's network and files."""
     if joined_container(record.host_config.NetworkMode) is not None:
-        await env.files.write(record.id, {})
         return
     await env.files.write(
         record.id,

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_instance import ExecInstance
+from engine.containers.oci_spec import lookup_user
 from engine.containers.record import ContainerRecord
 from engine.containers.secret_env import read_secret_env
 from engine.containers.teardown import get_runtime
 from engine.core.containers.container_state import NotRunning
 from engine.core.runtime.oci_spec import Namespaces, SpecInput, build_exec_process
-from engine.core.runtime.users import ProcessUser, resolve_user
+from engine.core.runtime.users import ProcessUser
 from engine.ports.runtime import ExecSpec
 
 
@@ -56,10 +55,7 @@ async def prepare_process(
 async def resolve_exec_user(env: ContainersEnv, record: ContainerRecord, spec: str) -> ProcessUser:
     """Look up "user:group" in a running container. Errors: InvalidArgument."""
     root = env.images.snapshotter.root(record.id)
-    passwd, group = await asyncio.gather(
-        env.rootfs.read(root, "/etc/passwd"), env.rootfs.read(root, "/etc/group")
-    )
-    return resolve_user(spec, passwd, group, record.host_config.GroupAdd)
+    return await lookup_user(env, root, spec, record.host_config.GroupAdd)
 
 
 def _build_spec_input(env: ContainersEnv, record: ContainerRecord, user: ProcessUser) -> SpecInput:

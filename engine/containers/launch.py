@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
@@ -25,7 +26,7 @@ from engine.core.containers.container_state import LifecycleEvent, apply_event
 from engine.core.containers.health import HealthState, build_probe
 from engine.core.errors import RuntimeFailed
 from engine.networks.sandbox import Sandbox
-from engine.ports.runtime import MonitoredProcess, MonitorSpec
+from engine.ports.runtime import CreateContainer, MonitoredProcess, MonitorSpec
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
@@ -65,31 +66,40 @@ async def launch(
 async def _start_process(
     env: ContainersEnv, record: ContainerRecord, live: LiveContainer
 ) -> tuple[Sandbox | None, MonitoredProcess]:
-    rootfs, sandbox = await _gather_rootfs_and_network(
-        _mount_rootfs(env, record), open_network(env, record)
-    )
-    spec = await build_container_spec(env, record, rootfs, sandbox)
-    _, bundle = await asyncio.gather(
-        write_etc_files(env, record, sandbox),
-        env.bundles.write(record.id, spec, has_secrets=bool(record.secret_env)),
-    )
+    async with AsyncExitStack() as stack:
+        create, rootfs, sandbox = await _prepare_concurrently(
+            _spawn_monitor(env, record, stack),
+            _mount_rootfs(env, record),
+            open_network(env, record),
+        )
+        spec = await build_container_spec(env, record, rootfs, sandbox)
+        await asyncio.gather(
+            write_etc_files(env, record, sandbox), env.bundles.write_config(record.id, spec)
+        )
+        stack.enter_context(live.mark_launching())
+        monitored = await create()
+        if links := {mount.destination: mount.link for mount in record.mounts if mount.link}:
+            await env.files.mount_links(monitored.pid, links)
+        await _connect_attachers(env, record.id, live, monitored)
+        await env.runtime.start(get_runtime(env, record.runtime), record.id)
+    return sandbox, monitored
+
+
+async def _spawn_monitor(
+    env: ContainersEnv, record: ContainerRecord, stack: AsyncExitStack
+) -> CreateContainer:
+    await env.files.write(record.id, {})  # creates the directory of the log
     config = record.config
-    monitor_spec = MonitorSpec(
+    spec = MonitorSpec(
         container_id=record.id,
-        bundle=bundle,
+        bundle=await env.bundles.create(record.id, has_secrets=bool(record.secret_env)),
         runtime=get_runtime(env, record.runtime),
         log_path=Path(record.log_path) if record.log_path else None,
         tty=config.Tty,
         stdin=config.OpenStdin,
         leave_stdin_open=config.OpenStdin and not config.StdinOnce,
     )
-    with live.mark_launching():
-        monitored = await env.monitor.create(monitor_spec)
-        if links := {mount.destination: mount.link for mount in record.mounts if mount.link}:
-            await env.files.mount_links(monitored.pid, links)
-        await _connect_attachers(env, record.id, live, monitored)
-        await env.runtime.start(monitor_spec.runtime, record.id)
-    return sandbox, monitored
+    return await stack.enter_async_context(env.monitor.spawn(spec))
 
 
 async def _mount_rootfs(env: ContainersEnv, record: ContainerRecord) -> MountedRootfs:
@@ -98,26 +108,26 @@ async def _mount_rootfs(env: ContainersEnv, record: ContainerRecord) -> MountedR
     return await prepare_rootfs(env, record, root)
 
 
-async def _gather_rootfs_and_network(
+async def _prepare_concurrently(
+    spawn_monitor: Coroutine[Any, Any, CreateContainer],
     mount_rootfs: Coroutine[Any, Any, MountedRootfs],
     set_up_network: Coroutine[Any, Any, Sandbox | None],
-) -> tuple[MountedRootfs, Sandbox | None]:
-    """Wait for both even if one fails, so that nothing is still being created during the rollback.
+) -> tuple[CreateContainer, MountedRootfs, Sandbox | None]:
+    """Wait for all even if one fails, so that nothing is still being created during the rollback.
 
-    If the caller is cancelled, the network setup is cancelled too, and both are still awaited.
+    If the caller is cancelled, the network setup is cancelled too, and all are still awaited.
     """
-    rootfs_task, network_task = (
-        asyncio.ensure_future(mount_rootfs),
-        asyncio.ensure_future(set_up_network),
-    )
-    both = asyncio.gather(rootfs_task, network_task, return_exceptions=True)
+    monitor_task = asyncio.ensure_future(spawn_monitor)
+    rootfs_task = asyncio.ensure_future(mount_rootfs)
+    network_task = asyncio.ensure_future(set_up_network)
+    steps = asyncio.gather(monitor_task, rootfs_task, network_task, return_exceptions=True)
     try:
-        await asyncio.shield(both)
+        await asyncio.shield(steps)
     except asyncio.CancelledError:
         network_task.cancel()
-        await run_to_completion(both)
+        await run_to_completion(steps)
         raise
-    return rootfs_task.result(), network_task.result()
+    return monitor_task.result(), rootfs_task.result(), network_task.result()
 
 
 async def _connect_attachers(

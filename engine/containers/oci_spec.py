@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -83,9 +82,7 @@ async def lookup_user(
     env: ContainersEnv, root: Path, user_spec: str, group_add: list[str] | None
 ) -> ProcessUser:
     """Look up "user:group" in the image. Errors: NoSuchUser, NoSuchGroup, IdOutOfRange."""
-    passwd, group = await asyncio.gather(
-        env.rootfs.read(root, "/etc/passwd"), env.rootfs.read(root, "/etc/group")
-    )
+    passwd, group = await env.rootfs.read_all(root, "/etc/passwd", "/etc/group")
     return resolve_user(user_spec, passwd, group, group_add)
 
 

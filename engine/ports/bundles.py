@@ -17,10 +17,11 @@ class Bundles(Protocol):
     def directory(self, container_id: str) -> Path:
         """Return the path of a container's bundle, whether it exists or not."""
 
-    async def write(
-        self, container_id: str, spec: Mapping[str, Any], *, has_secrets: bool = False
-    ) -> Path:
-        """Create or replace a container's bundle with this OCI config; return its path.
+    async def create(self, container_id: str, *, has_secrets: bool = False) -> Path:
+        """Create an empty bundle, replacing an older one; return its path. Errors: Internal."""
+
+    async def write_config(self, container_id: str, spec: Mapping[str, Any]) -> None:
+        """Write the OCI config into a new bundle.
 
         Errors:  Internal on a disk error; RuntimeFailed if /dev, /proc or /sys of the
                  container's rootfs is a symlink, which could redirect mounts to the host.

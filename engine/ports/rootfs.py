@@ -18,6 +18,9 @@ class Rootfs(Protocol):
         A directory, a device, a pipe or an unreadable file counts as missing.
         """
 
+    async def read_all(self, root: Path, *paths: str) -> list[bytes]:
+        """Return the contents of several files, as `read` does."""
+
     async def make_directory(self, root: Path, path: str) -> None:
         """Create a missing directory with its parents, owned by root, mode 0755.
 

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from collections.abc import Awaitable
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -67,6 +70,13 @@ class MonitorExit(Struct, frozen=True):
     finished_ns: int
 
 
+CreateContainer = Callable[[], Awaitable[MonitoredProcess]]
+"""Lets a waiting monitor create its container, ready for `OciRuntime.start`. Call it only once.
+
+Errors:  RuntimeFailed with the runtime's message; only the bundle is left then.
+"""
+
+
 class MonitorStream(Protocol):
     """One client's connection to the stdio of a monitored process."""
 
@@ -89,10 +99,12 @@ class MonitorStream(Protocol):
 class Monitor(Protocol):
     """Starts monitors (conmon) and communicates with them."""
 
-    async def create(self, spec: MonitorSpec) -> MonitoredProcess:
-        """Create a container, ready for `OciRuntime.start`.
+    def spawn(self, spec: MonitorSpec) -> AbstractAsyncContextManager[CreateContainer]:
+        """Start a container's monitor, which loads while the caller prepares the container.
 
-        Errors:  RuntimeFailed with the runtime's message; only the bundle is left then.
+        The directories of the bundle and the log must exist. A monitor that still waits at the end
+        of the block is killed.
+        Errors:  Internal; RuntimeFailed if a program is missing.
         """
 
     async def exec(self, spec: ExecSpec) -> tuple[MonitoredProcess, MonitorStream | None]:

@@ -51,9 +51,9 @@ class FakeEventBus:
 class EmptyRootfs:
     """A container without /etc/passwd."""
 
-    async def read(self, root: Path, path: str) -> bytes:
-        """Return an empty file."""
-        return b""
+    async def read_all(self, root: Path, *paths: str) -> list[bytes]:
+        """Return empty files."""
+        return [b"" for _ in paths]
 
 
 class ExecDirectories:

@@ -3,10 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 
 from api.errors import SkepError
-from engine.ports.runtime import ExecSpec, MonitoredProcess, MonitorExit, MonitorSpec, MonitorStream
+from engine.ports.runtime import (
+    CreateContainer,
+    ExecSpec,
+    MonitoredProcess,
+    MonitorExit,
+    MonitorSpec,
+    MonitorStream,
+)
 from tests.fakes.monitor_stream import FakeMonitorStream
 
 
@@ -30,8 +40,12 @@ class FakeMonitor:
             MonitorExit(exit_code, oom_killed=False, finished_ns=finished_ns)
         )
 
-    async def create(self, spec: MonitorSpec) -> MonitoredProcess:
-        """Create a container's process."""
+    @asynccontextmanager
+    async def spawn(self, spec: MonitorSpec) -> AsyncIterator[CreateContainer]:
+        """Yield the function that creates a container's process."""
+        yield partial(self._create, spec)
+
+    async def _create(self, spec: MonitorSpec) -> MonitoredProcess:
         return self._start(spec.bundle)
 
     async def exec(self, spec: ExecSpec) -> tuple[MonitoredProcess, MonitorStream | None]:

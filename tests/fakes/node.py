@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn, cast
 
@@ -28,7 +30,13 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.state import OverlayState
 from engine.ports.name_server import QueryHandler
 from engine.ports.network import BridgeSpec, LinkSpec, UserNamespace
-from engine.ports.runtime import MonitoredProcess, MonitorExit, MonitorSpec, MonitorStream
+from engine.ports.runtime import (
+    CreateContainer,
+    MonitoredProcess,
+    MonitorExit,
+    MonitorSpec,
+    MonitorStream,
+)
 from engine.settings import LiveSettings, RuntimeBinary, Settings
 from engine.trust.enforcer import TrustEnforcer
 from engine.volumes.env import VolumesEnv
@@ -189,7 +197,11 @@ class _Monitor:
         self._waiting: dict[str, asyncio.Future[MonitorExit]] = {}
         self.refusal: RuntimeFailed | None = None
 
-    async def create(self, spec: MonitorSpec) -> MonitoredProcess:
+    @asynccontextmanager
+    async def spawn(self, spec: MonitorSpec) -> AsyncIterator[CreateContainer]:
+        yield partial(self._create, spec)
+
+    async def _create(self, spec: MonitorSpec) -> MonitoredProcess:
         self._machine.acquire("state", spec.container_id)
         if self.refusal is not None:
             self._machine.release("state", spec.container_id)
@@ -239,12 +251,12 @@ class _Bundles:
     def directory(self, container_id: str) -> Path:
         return Path("/run/containers") / container_id
 
-    async def write(
-        self, container_id: str, spec: Mapping[str, Any], *, has_secrets: bool = False
-    ) -> Path:
+    async def create(self, container_id: str, *, has_secrets: bool = False) -> Path:
         self._machine.acquire("bundle", container_id)
-        self.specs[container_id] = spec
         return self.directory(container_id)
+
+    async def write_config(self, container_id: str, spec: Mapping[str, Any]) -> None:
+        self.specs[container_id] = spec
 
     async def remove(self, container_id: str) -> None:
         self._machine.release("bundle", container_id)
@@ -317,6 +329,9 @@ class _Files:
 class _Rootfs:
     async def read(self, root: Path, path: str, limit: int = 0) -> bytes:
         return b"www:x:33:33::/:/bin/sh\n" if path == "/etc/passwd" else b""
+
+    async def read_all(self, root: Path, *paths: str) -> list[bytes]:
+        return [await self.read(root, path) for path in paths]
 
     async def make_directory(self, root: Path, path: str) -> None:
         return

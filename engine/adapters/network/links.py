@@ -23,6 +23,7 @@ from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.network.user_namespace import create_namespaces
 from engine.adapters.own_thread import run_in_new_thread
 from engine.ports.network import BridgeSpec, DefaultRoute, LinkSpec, UserNamespace
+from process.tasks import finish_in_thread
 
 T = TypeVar("T")
 
@@ -66,7 +67,7 @@ class KernelLinks:
 
     async def close_namespace(self, key: str, host_names: Sequence[str]) -> None:
         """Delete a namespace, if it exists, and wait until its links have been removed."""
-        await self._run(lambda: self._unmount(key))
+        await finish_in_thread(self._unmount, key)
         # The kernel deletes a namespace's links asynchronously, in cheap batches;
         # deleting each explicitly would block all netlink users for 20 ms.
         for host_name in host_names:

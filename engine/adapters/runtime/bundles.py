@@ -35,13 +35,15 @@ class BundleDirectories:
         """Return the path of a container's bundle, whether it exists or not."""
         return self._root / container_id
 
-    async def write(
-        self, container_id: str, spec: Mapping[str, Any], *, has_secrets: bool = False
-    ) -> Path:
-        """Create a bundle with this OCI configuration, replacing an older one; return its path."""
+    async def create(self, container_id: str, *, has_secrets: bool = False) -> Path:
+        """Create an empty bundle, replacing an older one; return its path."""
         directory = self.directory(container_id)
-        await finish_in_thread(_write_bundle, directory, spec, has_secrets)
+        await finish_in_thread(_create_bundle, directory, has_secrets)
         return directory
+
+    async def write_config(self, container_id: str, spec: Mapping[str, Any]) -> None:
+        """Write the OCI configuration into a new bundle."""
+        await finish_in_thread(_write_config, self.directory(container_id) / "config.json", spec)
 
     async def write_exec(
         self,
@@ -71,15 +73,19 @@ class BundleDirectories:
         return await asyncio.to_thread(_list_names, self._root)
 
 
-def _write_bundle(directory: Path, spec: Mapping[str, Any], has_secrets: bool) -> None:
-    _check_system_directories(str(spec["root"]["path"]))
-    with _translate_errors(directory / "config.json"):
+def _create_bundle(directory: Path, has_secrets: bool) -> None:
+    with _translate_errors(directory):
         _unmount(directory)
         _make_empty_directory(directory)
         if has_secrets:
             mount_private_tmpfs(directory)
             (directory / PRIVATE_STATE_DIRECTORY).mkdir(mode=0o700)
-        (directory / "config.json").write_bytes(msgspec.json.encode(spec))
+
+
+def _write_config(path: Path, spec: Mapping[str, Any]) -> None:
+    _check_system_directories(str(spec["root"]["path"]))
+    with _translate_errors(path):
+        path.write_bytes(msgspec.json.encode(spec))
 
 
 def _write_process(directory: Path, process: Mapping[str, Any]) -> None:

@@ -18,6 +18,7 @@ import subprocess
 import sys
 import termios
 import time
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -43,7 +44,13 @@ from engine.core.runtime.runtime_errors import (
     format_exec_error,
     parse_last_error,
 )
-from engine.ports.runtime import ExecSpec, MonitoredProcess, MonitorExit, MonitorSpec
+from engine.ports.runtime import (
+    CreateContainer,
+    ExecSpec,
+    MonitoredProcess,
+    MonitorExit,
+    MonitorSpec,
+)
 from engine.settings import LiveSettings, RuntimeBinary
 from process.tasks import finish_in_thread, run_to_completion
 
@@ -78,8 +85,20 @@ class _MonitorIdentity(msgspec.Struct):
 class _SpawnedMonitor:
     pid: int
     sync_pipe: int  # read end; conmon reports the pid or an error
-    attach_pipe: int = -1  # read end; conmon reports that the attach socket is ready
-    start_pipe: int = -1  # write end; a byte lets conmon start the exec
+    start_pipe: int  # write end; conmon waits for a byte at its start, and again before an exec
+    attach_pipe: int = -1  # read end; an exec's conmon reports that the attach socket is ready
+
+    @property
+    def pipes(self) -> list[int]:
+        return [pipe for pipe in (self.sync_pipe, self.start_pipe, self.attach_pipe) if pipe >= 0]
+
+    def resume(self) -> None:
+        with contextlib.suppress(BrokenPipeError):  # the sync pipe reports conmon's exit
+            os.write(self.start_pipe, b"\0")
+
+    def close(self) -> None:
+        for pipe in self.pipes:
+            os.close(pipe)
 
 
 class Conmon:
@@ -90,8 +109,12 @@ class Conmon:
         self._warmup = MigrationWarmup()
         self._wait_tasks: dict[tuple[int, int], asyncio.Task[MonitorExit]] = {}
 
-    async def create(self, spec: MonitorSpec) -> MonitoredProcess:
-        """Create a container; see `Monitor.create`."""
+    @contextlib.asynccontextmanager
+    async def spawn(self, spec: MonitorSpec) -> AsyncIterator[CreateContainer]:
+        """Start a container's monitor; see `Monitor.spawn`.
+
+        If the daemon dies meanwhile, conmon goes on, and exits when the runtime finds no config.
+        """
         log_target = f"k8s-file:{spec.log_path}" if spec.log_path else "none"
         arguments = [
             *self._build_arguments(spec.runtime, spec.container_id, spec.bundle),
@@ -99,12 +122,23 @@ class Conmon:
             *_stdio_flags(tty=spec.tty, stdin=spec.stdin, leave_stdin_open=spec.leave_stdin_open),
         ]
         spawned = self._spawn(arguments, spec.bundle, is_exec=False)
-        try:
+        is_waiting = True
+
+        async def create() -> MonitoredProcess:
+            nonlocal is_waiting
+            is_waiting = False
+            self._warmup.prepare()  # again, if the preparation took long
+            spawned.resume()
             sync_message = await self._read_sync_message(spawned)
-        finally:
-            os.close(spawned.sync_pipe)
-        _check_create(spec, sync_message)
-        return _save_identity(spec.bundle, spawned.pid, sync_message.data)
+            _check_create(spec, sync_message)
+            return _save_identity(spec.bundle, spawned.pid, sync_message.data)
+
+        with contextlib.closing(spawned):
+            try:
+                yield create
+            finally:
+                if is_waiting:
+                    await run_to_completion(_kill_monitor(spawned.pid))
 
     async def exec(self, spec: ExecSpec) -> tuple[MonitoredProcess, ConmonStream]:
         """Run a process in a container; see `Monitor.exec`."""
@@ -115,22 +149,19 @@ class Conmon:
             *_stdio_flags(tty=spec.tty, stdin=spec.stdin, leave_stdin_open=False),
         ]
         spawned = self._spawn(arguments, spec.directory, is_exec=True)
-        try:
+        with contextlib.closing(spawned):
+            spawned.resume()
             stream = await _attach_before_exec(spec.directory, spawned)
             try:
                 if not spec.tty:
-                    inherited = (spawned.sync_pipe, spawned.attach_pipe, spawned.start_pipe)
-                    pipes = open_output_pipes(spawned.pid, inherited, stdin=spec.stdin)
+                    pipes = open_output_pipes(spawned.pid, spawned.pipes, stdin=spec.stdin)
                     stream.set_post_exit_output(PostExitOutput(pipes))
-                os.write(spawned.start_pipe, b"\0")
+                spawned.resume()
                 sync_message = await self._read_sync_message(spawned)
                 _check_exec(spec, sync_message)
             except BaseException:
                 stream.close()
                 raise
-        finally:
-            for descriptor in (spawned.sync_pipe, spawned.attach_pipe, spawned.start_pipe):
-                os.close(descriptor)
         stream.watch_process(sync_message.data)
         return _save_identity(spec.directory, spawned.pid, sync_message.data), stream
 
@@ -234,27 +265,23 @@ class Conmon:
         """Start a monitor in `directory`, where it creates the file `oom` after an OOM kill."""
         self._warmup.prepare()
         sync_pipe, sync_pipe_child = os.pipe()
-        spawned = _SpawnedMonitor(0, sync_pipe)
+        start_pipe_child, start_pipe = os.pipe()
+        spawned = _SpawnedMonitor(0, sync_pipe, start_pipe)
         environment = {"PATH": os.environ.get("PATH", os.defpath)}
         environment["_OCI_SYNCPIPE"] = str(sync_pipe_child)
+        environment["_OCI_STARTPIPE"] = str(start_pipe_child)
         exec_root = str(self._settings.current.exec_root)
         if len(exec_root) < _MAX_TMPDIR_LENGTH:
             environment["TMPDIR"] = exec_root
-        child_fds = [sync_pipe_child]
+        child_fds = [sync_pipe_child, start_pipe_child]
         if is_exec:
             spawned.attach_pipe, attach_pipe_child = os.pipe()
-            start_pipe_child, spawned.start_pipe = os.pipe()
-            # conmon first waits to be moved to a cgroup; that step is not needed here.
-            os.write(spawned.start_pipe, b"\0")
             environment["_OCI_ATTACHPIPE"] = str(attach_pipe_child)
-            environment["_OCI_STARTPIPE"] = str(start_pipe_child)
-            child_fds += [attach_pipe_child, start_pipe_child]
+            child_fds.append(attach_pipe_child)
         try:
             spawned.pid = _start_detached(arguments, directory, environment, child_fds)
         except OSError as error:
-            for descriptor in (sync_pipe, spawned.attach_pipe, spawned.start_pipe):
-                if descriptor >= 0:
-                    os.close(descriptor)
+            spawned.close()
             raise Internal(f"cannot start the monitor: {error.strerror}") from error
         finally:
             for descriptor in child_fds:

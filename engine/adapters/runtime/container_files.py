@@ -65,8 +65,7 @@ class DiskContainerFiles:
 
     async def remove(self, container_id: str) -> None:
         """Delete the directory and its content, if it exists."""
-        await self.close_shm(container_id)
-        await finish_in_thread(shutil.rmtree, self.directory(container_id), ignore_errors=True)
+        await finish_in_thread(_remove, self.directory(container_id), self.shm(container_id))
 
     async def open_shm(self, container_id: str, size: int) -> Path:
         """Mount a tmpfs of this size, to be shared as /dev/shm. Errors: Internal."""
@@ -75,9 +74,7 @@ class DiskContainerFiles:
 
     async def close_shm(self, container_id: str) -> None:
         """Unmount the tmpfs of `open_shm`, if it is mounted."""
-        path = self.shm(container_id)
-        if await asyncio.to_thread(os.path.ismount, path):
-            await finish_in_thread(detach, path)
+        await finish_in_thread(_unmount_shm, self.shm(container_id))
 
     def shm(self, container_id: str) -> Path:
         """Return the mount path of `open_shm`."""
@@ -183,6 +180,16 @@ def _mount_shm(path: Path, size: int, owner: tuple[int, int]) -> None:
             mount("shm", path, "tmpfs", flags, options)
     except OSError as error:
         raise Internal(f"cannot mount {path}: {error}") from error
+
+
+def _unmount_shm(path: Path) -> None:
+    if os.path.ismount(path):
+        detach(path)
+
+
+def _remove(directory: Path, shm: Path) -> None:
+    _unmount_shm(shm)
+    shutil.rmtree(directory, ignore_errors=True)
 
 
 def _is_socket(path: str) -> bool:

@@ -15,6 +15,7 @@ from process.tasks import finish_in_thread
 _NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EACCES, errno.ENXIO})
 _DIRECTORY_FLAGS = os.O_PATH | os.O_DIRECTORY
 _DIRECTORY_MODE = 0o755
+_MAX_READ_BYTES = 4 << 20
 
 
 class RootfsFiles:
@@ -23,9 +24,15 @@ class RootfsFiles:
     def __init__(self, owner: tuple[int, int] = (0, 0)) -> None:
         self._owner = owner
 
-    async def read(self, root: Path, path: str, limit: int = 4 << 20) -> bytes:
+    async def read(self, root: Path, path: str, limit: int = _MAX_READ_BYTES) -> bytes:
         """Return a regular file's content up to a limit; b"" if there is no such file."""
         return await asyncio.to_thread(_read, root, path, limit)
+
+    async def read_all(self, root: Path, *paths: str) -> list[bytes]:
+        """Return the contents of several files, as `read` does."""
+        return await asyncio.to_thread(
+            lambda: [_read(root, path, _MAX_READ_BYTES) for path in paths]
+        )
 
     async def make_directory(self, root: Path, path: str) -> None:
         """Create a missing directory with its parents, owned by root, mode 0755."""
@@ -49,7 +56,7 @@ def _read(root: Path, path: str, limit: int) -> bytes:
     if fd is None:
         return b""
     with os.fdopen(fd, "rb") as file:
-        return file.read(limit)
+        return file.read(min(limit, os.fstat(fd).st_size))  # `read` allocates its whole argument
 
 
 def _make_directory(root: Path, path: str, owner: tuple[int, int]) -> None:

@@ -131,7 +131,8 @@ async def _run_container(
         files=render_etc_files(env.containers, container, sandbox),
     )
     try:
-        await env.containers.bundles.write(container.id, spec)
+        await env.containers.bundles.create(container.id)
+        await env.containers.bundles.write_config(container.id, spec)
         timeout_s = env.settings.current.builder.step_timeout_s or None
         async with asyncio.timeout(timeout_s):
             return await env.runner.run(request, output)

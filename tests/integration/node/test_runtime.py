@@ -87,7 +87,7 @@ class RuntimeHarness:
             cgroups_path=f"/skep-test-e/{container_id}",
         )
         self.inputs[container_id] = spec_input
-        bundle = await self.bundles.write(container_id, build_spec(spec_input))
+        bundle = await self.bundles.create(container_id)
         spec = MonitorSpec(
             container_id=container_id,
             bundle=bundle,
@@ -97,7 +97,9 @@ class RuntimeHarness:
             stdin=config.OpenStdin,
             leave_stdin_open=config.OpenStdin and not config.StdinOnce,
         )
-        return await self.monitor.create(spec)
+        async with self.monitor.spawn(spec) as create:
+            await self.bundles.write_config(container_id, build_spec(spec_input))
+            return await create()
 
     async def start(self, name: str) -> None:
         """Start a created container."""
@@ -532,3 +534,26 @@ async def test_symlinked_dev_proc_or_sys_cannot_escape_the_rootfs(
         await harness.run("link", ["true"])
 
     assert list(outside.iterdir()) == []
+
+
+async def test_monitor_that_still_waits_is_killed_and_creates_nothing(
+    harness: RuntimeHarness,
+) -> None:
+    container_id = harness.id_of("abandoned")
+    spec = MonitorSpec(
+        container_id=container_id,
+        bundle=await harness.bundles.create(container_id),
+        runtime=RUNC,
+        log_path=None,
+        tty=False,
+        stdin=False,
+        leave_stdin_open=False,
+    )
+    children = Path("/proc/thread-self/children")
+    earlier_pids = set(children.read_text().split())
+
+    async with harness.monitor.spawn(spec):
+        (pid,) = set(children.read_text().split()) - earlier_pids
+
+    assert not Path("/proc", pid).exists()
+    assert await harness.runtime.list_ids() == set()
