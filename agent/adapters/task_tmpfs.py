@@ -10,7 +10,7 @@ from agent.adapters.switched_directory import SwitchedDirectory, write_file
 from agent.core.task_files import TaskFile, TaskFileMount
 from api.errors import Internal
 from engine.adapters.mounts import mount_private_tmpfs
-from engine.adapters.volume_mount import is_mounted, unmount_all
+from engine.adapters.volume_mount import unmount_all
 from engine.core.runtime.id_maps import IdMaps
 from process.tasks import finish_in_thread
 
@@ -63,6 +63,10 @@ class TmpfsTaskFiles:
         """Remove a task's files."""
         await run_in_thread(lambda: self._remove(task_id))
 
+    async def exists(self, task_id: str) -> bool:
+        """Return whether a task has a tmpfs."""
+        return await run_in_thread((self._root / task_id).is_mount)
+
     async def list_task_ids(self) -> set[str]:
         """Return the ids of the tasks that have a tmpfs."""
         return await run_in_thread(self._list_task_ids)
@@ -93,14 +97,14 @@ class TmpfsTaskFiles:
 
     def _remove(self, task_id: str) -> None:
         directory = self._root / task_id
-        unmount_all(directory)
-        if directory.exists():
+        if directory.exists():  # otherwise skip reading the host's mounts, which are many
+            unmount_all(directory)
             directory.rmdir()
 
     def _list_task_ids(self) -> set[str]:
         if not self._root.is_dir():
             return set()
-        return {path.name for path in self._root.iterdir() if is_mounted(path)}
+        return {path.name for path in self._root.iterdir() if path.is_mount()}
 
 
 async def run_in_thread(work: Callable[[], T]) -> T:

@@ -42,6 +42,10 @@ class TaskFiles(Protocol):
         """Delete a task's files, if there are any."""
         ...
 
+    async def exists(self, task_id: str) -> bool:
+        """Return whether a task has files."""
+        ...
+
     async def list_task_ids(self) -> set[str]:
         """Return the ids of the tasks that have files."""
         ...

@@ -119,7 +119,7 @@ class TaskController:
         Errors:  SkepError; NonZeroExit if the container failed, or was stopped as unhealthy.
         """
         container_id = self._require_container()
-        if self._task.ID not in await self._env.files.list_task_ids():  # cleared by a reboot
+        if not await self._env.files.exists(self._task.ID):  # cleared by a reboot
             await self._rewrite_files()
         await self._reopen_socket(container_id)
         if not self._env.executor.inspect(container_id).pid:

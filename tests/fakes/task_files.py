@@ -50,6 +50,10 @@ class FakeTaskFiles:
         """Delete the task's files."""
         self.placed.pop(task_id, None)
 
+    async def exists(self, task_id: str) -> bool:
+        """Return whether a task has files."""
+        return task_id in self.placed
+
     async def list_task_ids(self) -> set[str]:
         """Return the tasks that have files."""
         return set(self.placed)

@@ -248,6 +248,7 @@ async def test_task_files_are_on_tmpfs_and_removed_with_their_task(tmp_path: Pat
     mounts, _ = read_content_and_mode("/proc/self/mountinfo")
     assert f"{tmp_path}/tasks/t rw,nosuid,nodev" in mounts.decode()
     assert {"t"} == await files.list_task_ids()
+    assert [await files.exists(task_id) for task_id in ("t", "other")] == [True, False]
 
     await files.remove("t")
     assert set() == await files.list_task_ids()
