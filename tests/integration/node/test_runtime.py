@@ -152,6 +152,11 @@ def find_cgroups(path: str) -> list[Path]:
     return [*mount.glob(path), *mount.glob(f"*/{path}")]
 
 
+def list_children() -> set[str]:
+    """Return the pids of this thread's children, including zombies."""
+    return set(Path("/proc/thread-self/children").read_text().split())
+
+
 def runc_mtime_ns() -> int:
     """Return the mtime of the host's runc binary."""
     return Path(shutil.which("runc") or "").stat().st_mtime_ns
@@ -549,11 +554,10 @@ async def test_monitor_that_still_waits_is_killed_and_creates_nothing(
         stdin=False,
         leave_stdin_open=False,
     )
-    children = Path("/proc/thread-self/children")
-    earlier_pids = set(children.read_text().split())
+    earlier_pids = list_children()
 
     async with harness.monitor.spawn(spec):
-        (pid,) = set(children.read_text().split()) - earlier_pids
+        assert len(list_children() - earlier_pids) == 1
 
-    assert not Path("/proc", pid).exists()
+    assert list_children() - earlier_pids == set()
     assert await harness.runtime.list_ids() == set()
