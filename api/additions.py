@@ -20,16 +20,14 @@ def compute_min_version(value: Any, additions: Additions) -> int:
     """Return the oldest version that can represent a value, including its nested values."""
     match value:
         case Struct():
-            added = additions.get(type(value), {})
-            return max(
-                (
-                    max(added.get(field.name, 1), compute_min_version(child, additions))
-                    for field, is_container in _list_fields(type(value), frozenset(additions))
-                    if (is_container or field.name in added)
-                    and not _is_default(child := getattr(value, field.name), field)
-                ),
-                default=1,
-            )
+            version, added = 1, additions.get(type(value), {})
+            for field, is_container in _list_fields(
+                type(value), frozenset(additions), frozenset(added)
+            ):
+                if not _is_default(child := getattr(value, field.name), field):
+                    nested = compute_min_version(child, additions) if is_container else 1
+                    version = max(version, added.get(field.name, 1), nested)
+            return version
         case dict():
             return max(
                 (compute_min_version(child, additions) for child in value.values()), default=1
@@ -42,7 +40,7 @@ def compute_min_version(value: Any, additions: Additions) -> int:
 
 @cache
 def _list_fields(
-    struct: type[Struct], extended: frozenset[type[Struct]]
+    struct: type[Struct], extended: frozenset[type[Struct]], added: frozenset[str]
 ) -> list[tuple[structs.FieldInfo, bool]]:
     """Return the fields to check, each with whether it may contain an extended Struct.
 
@@ -51,7 +49,11 @@ def _list_fields(
     fields = [
         (field, _may_contain(field.type, extended, set())) for field in structs.fields(struct)
     ]
-    return fields if struct in extended else [pair for pair in fields if pair[1]]
+    return [
+        (field, is_container)
+        for field, is_container in fields
+        if is_container or field.name in added
+    ]
 
 
 def _may_contain(annotation: Any, extended: frozenset[type[Struct]], seen: set[type]) -> bool:

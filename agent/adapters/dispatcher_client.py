@@ -148,7 +148,11 @@ class _GrpcDispatcher:
         )
         with _translate_unary_errors():
             response = await self._stub.Heartbeat(request, timeout=timeout_s)
-        return HeartbeatReply(response.period_ms / 1000, tuple(response.counted_services))
+        return HeartbeatReply(
+            response.period_ms / 1000,
+            tuple(response.counted_services),
+            response.usage_period_ms / 1000,
+        )
 
     async def pause(self, session_id: str, timeout_s: float) -> None:
         """Announce that this agent is temporarily unavailable, while its tasks keep running."""

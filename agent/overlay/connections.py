@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.ports.dispatcher import DispatcherClient
+from agent.ports.dispatcher import DispatcherClient, HeartbeatReply
 from agent.ports.overlay import OverlayDataPlane
 from api.types.connections import ConnectionCounts
 from api.types.usage import UsageReport
@@ -29,13 +29,13 @@ class ConnectionCounter:
         session_id: str,
         timeout_s: float,
         usage: UsageReport | None = None,
-    ) -> float:
-        """Send a heartbeat with the counts and `usage`; return the seconds until the next one."""
+    ) -> HeartbeatReply:
+        """Send a heartbeat with the counts and `usage`; return the reply."""
         reply = await dispatcher.heartbeat(session_id, timeout_s, self._counts, usage)
         if reply.counted_services != self._services:
             self._services = reply.counted_services
             self._services_changed.set()
-        return reply.period_s
+        return reply
 
     async def poll_counts(self) -> None:
         """Poll the connection counts until cancelled; stay idle while no service is listed."""

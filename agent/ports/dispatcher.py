@@ -93,10 +93,14 @@ class PublishLogsMessage:
 
 
 class HeartbeatReply(Struct, frozen=True):
-    """The interval until the next heartbeat, and the services to count connections for."""
+    """The interval until the next heartbeat, and the services to count connections for.
+
+    usage_period_s: the minimum time between two reports with samples.
+    """
 
     period_s: float
     counted_services: tuple[str, ...] = ()
+    usage_period_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,9 +20,13 @@ _MIN_INTERVAL_S = 2.0
 
 
 class UsageSampler:
-    """Samples usage for the heartbeats of a session. A heartbeat never waits for it."""
+    """Samples usage for the heartbeats of a session. A heartbeat never waits for it.
+
+    `period_s` is the minimum time between readings, which the leader of a large cluster sets.
+    """
 
     def __init__(self, read: Callable[[], Awaitable[CounterReading]], clock: Clock) -> None:
+        self.period_s = 0.0
         self._read = read
         self._clock = clock
         self._due_s = 0.0
@@ -41,9 +45,12 @@ class UsageSampler:
             await self._clock.sleep(self._due_s - self._clock.now_s())
 
     def schedule(self, delay_s: float) -> None:
-        """Schedule a reading for the heartbeat that is sent after this delay."""
-        self._due_s = self._clock.now_s() + delay_s - _LEAD_S
-        self._scheduled.set()
+        """Schedule a reading for the heartbeat that is sent after this delay, if one is due."""
+        due_s = self._clock.now_s() + delay_s
+        since_s = self._clock.now_s() if self._reported is None else self._reported.node.time_s
+        if due_s - since_s >= self.period_s:
+            self._due_s = due_s - _LEAD_S
+            self._scheduled.set()
 
     def take_report(self) -> UsageReport:
         """Return the usage since the last report; an empty report if there is no new reading."""

@@ -337,7 +337,9 @@ class SwarmNode:
         self, dispatcher: DispatcherClient, session_id: str, timeout_s: float
     ) -> float:
         connections, usage = self._env.overlays.connections, self._env.usage.take_report()
-        return await connections.send_heartbeat(dispatcher, session_id, timeout_s, usage)
+        reply = await connections.send_heartbeat(dispatcher, session_id, timeout_s, usage)
+        self._env.usage.period_s = reply.usage_period_s
+        return reply.period_s
 
     async def _serve_tunnel(self, address: str) -> None:
         await self._env.serve_tunnel(self._resolve_dial_address(address), self._get_credentials())

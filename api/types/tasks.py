@@ -47,6 +47,8 @@ class TaskState(Enum):
     def __init__(self, _name: str) -> None:
         self.rank = len(type(self).__members__)
 
+    __hash__ = object.__hash__  # `Enum` hashes in Python, which is several times slower
+
     def __lt__(self, other: TaskState) -> bool:
         return self.rank < other.rank
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import time
 from collections.abc import Coroutine
 from dataclasses import dataclass
 from typing import Any
@@ -91,6 +92,7 @@ class SimulatedAgent:
         self._unreported: dict[str, bool] = {}
         self._has_unreported = asyncio.Event()
         self._usage = wire.UsageReport(node=_SAMPLE)
+        self._sampled_s = self._usage_period_s = 0.0
 
     async def run(self) -> None:
         """Keep a session until cancelled."""
@@ -136,6 +138,7 @@ class SimulatedAgent:
     def _list_session_loops(
         self, client: DispatcherClient, session_id: str
     ) -> list[Coroutine[Any, Any, None]]:
+        self._sampled_s = time.monotonic()  # a real agent takes its baseline now
         return [
             self._watch_assignments(session_id),
             self._report_statuses(session_id),
@@ -147,8 +150,13 @@ class SimulatedAgent:
         self, _client: DispatcherClient, session_id: str, timeout_s: float
     ) -> float:
         usage = self._usage if self._shared.sends_samples else None
+        if usage is not None and time.monotonic() - self._sampled_s < self._usage_period_s:
+            usage = wire.UsageReport()
+        else:
+            self._sampled_s = time.monotonic()
         request = wire.HeartbeatRequest(session_id=session_id, usage=usage)
         response = await self._dispatcher.Heartbeat(request, timeout=timeout_s)
+        self._usage_period_s = response.usage_period_ms / 1000
         return response.period_ms / 1000
 
     async def _watch_assignments(self, session_id: str) -> None:

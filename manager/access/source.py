@@ -22,7 +22,6 @@ from manager.core.store.tables import ACCESS_SETTINGS, CREDENTIALS, USERS
 from manager.core.store.watch import WatchFilter
 from manager.ports.outcomes import NotDone, OutcomeUnknown
 from manager.store.replicated_store import ReplicatedStore
-from manager.tunnel.core.references import TaskFinder
 
 ACCESS_CHANGES: Final = (WatchFilter(ACCESS_SETTINGS), WatchFilter(USERS), WatchFilter(CREDENTIALS))
 
@@ -32,7 +31,6 @@ class StoreAccessSource:
 
     def __init__(self) -> None:
         self.store: ReplicatedStore | None = None
-        self._finder = TaskFinder()
         self._policy: AccessPolicy | None = None
         self._policy_version = -1
 
@@ -66,11 +64,11 @@ class StoreAccessSource:
     def find_owner(self, request: AccessRequest) -> OwnedObject:
         """Return the object that a request's path names. Errors: NotFound."""
         assert self.store is not None
-        return _import_find_owner()(self.store.view(), request, self._finder)
+        return _import_find_owner()(self.store.view(), request)
 
 
 @cache
-def _import_find_owner() -> Callable[[View, AccessRequest, TaskFinder], OwnedObject]:
+def _import_find_owner() -> Callable[[View, AccessRequest], OwnedObject]:
     """Import the function once, since an import statement would cost each request 1.5 µs."""
     from manager.access.targets import find_owner  # noqa: PLC0415 - off in most clusters
 

@@ -18,7 +18,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import CONFIGS, NETWORKS, SECRETS, Table
 from manager.secrets.core.history import list_versions
 from manager.secrets.core.names import get_original_name
-from manager.tunnel.core.references import TaskFinder
+from manager.tunnel.core.references import require_exec_task, require_task
 
 _OPERATIONS_ON_NAMES: Final = frozenset(
     {"SecretVersions", "SecretUsage", "ConfigVersions", "ConfigUsage"}
@@ -26,7 +26,7 @@ _OPERATIONS_ON_NAMES: Final = frozenset(
 """These also accept a name whose current version has been removed."""
 
 
-def find_owner(view: View, request: AccessRequest, finder: TaskFinder) -> OwnedObject:
+def find_owner(view: View, request: AccessRequest) -> OwnedObject:
     """Return the object that a request's path names. Errors: NotFound, AmbiguousRef."""
     ref = request.target
     match request.operation.path.partition("/{")[0]:
@@ -36,9 +36,9 @@ def find_owner(view: View, request: AccessRequest, finder: TaskFinder) -> OwnedO
         case "/tasks":
             owned = _describe_task(view, resolve_task(view.tasks, ref))
         case "/containers":
-            owned = _describe_task(view, finder.require(view, ref))
+            owned = _describe_task(view, require_task(view, ref))
         case "/exec":
-            owned = replace(_describe_task(view, finder.require_exec(view, ref)), id="")
+            owned = replace(_describe_task(view, require_exec_task(view, ref)), id="")
         case "/stacks":
             owned = OwnedObject(ref, name=ref)
         case "/secrets":

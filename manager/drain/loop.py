@@ -76,11 +76,16 @@ class DrainLoop:
         return (min(future_ns) - now_ns) / _NS_PER_S if future_ns else NEVER
 
     def _track(self, node: Node) -> None:
-        if node.drain is not None and node.drain.state.is_active:
+        if is_draining(node):
             self._draining[node.id] = node
             self._changed_ids.add(node.id)
         else:
             self._draining.pop(node.id, None)
+
+
+def is_draining(node: Node) -> bool:
+    """Return whether a node's drain has not ended."""
+    return node.drain is not None and node.drain.state.is_active
 
 
 def _advance(tx: Transaction, node_id: str, now_ns: int) -> Node | None:

@@ -6,8 +6,17 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from secrets import token_bytes
 
-from manager.core.store.tables import CONFIGS, CREDENTIALS, SECRETS, STACK_REVISIONS, Table
-from manager.drain.loop import DrainLoop
+from manager.core.store.tables import (
+    CONFIGS,
+    CREDENTIALS,
+    NODES,
+    ROLLOUTS,
+    SECRETS,
+    SERVICES,
+    STACK_REVISIONS,
+    Table,
+)
+from manager.drain.loop import DrainLoop, is_draining
 from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.record_results import RolloutResultLoop
@@ -58,10 +67,24 @@ def create_service_loops(
         "schedule": ScheduleLoop(store, clock, now_ns).run,
         "reap": ReapLoop(store, clock).run,
         "enforce": ConstraintEnforcerLoop(store, clock).run,
-        "drains": DrainLoop(store, clock, now_ns).run,
+        "drains": partial(
+            run_on_demand, store, NODES, is_draining, DrainLoop(store, clock, now_ns).run
+        ),
         "orphans": OrphanLoop(store, clock, now_ns).run,
-        "timetables": CronJobLoop(store, clock, now_ns).run,
-        "rollouts": RolloutLoop(store, clock, now_ns, reports).run,
+        "timetables": partial(
+            run_on_demand,
+            store,
+            SERVICES,
+            lambda service: service.job is not None,
+            CronJobLoop(store, clock, now_ns).run,
+        ),
+        "rollouts": partial(
+            run_on_demand,
+            store,
+            ROLLOUTS,
+            lambda rollout: not rollout.is_finished,
+            RolloutLoop(store, clock, now_ns, reports).run,
+        ),
         "secret_versions": partial(_remove_old_versions, store, clock, SECRETS),
         "config_versions": partial(_remove_old_versions, store, clock, CONFIGS),
         "stacks": partial(

@@ -23,6 +23,7 @@ from manager.core.store.tables import SERVICES, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
+from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
@@ -31,6 +32,8 @@ from process.times import to_api_time
 log = structlog.get_logger(__name__)
 
 _NS_PER_S = 1e9
+# Schedules follow the wall clock, which may be set while the loop waits.
+_MAX_WAIT_S = 60.0
 _STOPPED_PREFIX = "schedule stopped: "
 
 
@@ -42,6 +45,7 @@ class CronJobLoop:
         self._clock = clock
         self._now_ns = now_ns
         self._schedules: dict[str, CronSchedule] = {}
+        self._queue = DelayQueue()
         self._pending_error_updates: set[str] = set()
 
     async def run(self) -> None:
@@ -59,10 +63,12 @@ class CronJobLoop:
     def on_event(self, event: StoreEvent) -> None:
         """Reload the schedule of a changed service.
 
-        A task event only wakes the loop, since a run may be waiting for the previous run to end.
+        A job's tasks matter too, since a run may be waiting for the previous run to end.
         """
         if isinstance(event.object, Service):
             self._update_schedule(event.object)
+        elif event.object.service_id in self._schedules:
+            self._queue.add(event.object.service_id)
 
     def _update_schedule(self, service: Service) -> None:
         schedule, error_message = _parse_schedule(service)
@@ -74,6 +80,7 @@ class CronJobLoop:
             self._schedules.pop(service.id, None)
         else:
             self._schedules[service.id] = schedule
+            self._queue.add(service.id)
 
     async def reconcile(self) -> float:
         """Start the runs that are due; return the seconds until the next one."""
@@ -81,20 +88,19 @@ class CronJobLoop:
             service_id = self._pending_error_updates.pop()
             with isolate("service", service_id):
                 await self._store.update(_build_error_status_change(service_id))
-        delay_s, now_ns = NEVER, self._now_ns()
-        for service_id, schedule in [*self._schedules.items()]:
+        for service_id in self._queue.pop_due(self._clock.now_s()):
             wait_s = RETRY_S
             with isolate("service", service_id):
-                wait_s = await self._run_if_due(service_id, schedule, now_ns)
-            if not wait_s:
-                return 0.0
-            delay_s = min(delay_s, wait_s)
-        return delay_s
+                wait_s = await self._run_if_due(service_id, self._now_ns())
+            if service_id in self._schedules:
+                self._queue.add(service_id, self._clock.now_s() + min(wait_s, _MAX_WAIT_S))
+        return self._queue.delay_s(self._clock.now_s())
 
-    async def _run_if_due(self, service_id: str, schedule: CronSchedule, now_ns: int) -> float:
+    async def _run_if_due(self, service_id: str, now_ns: int) -> float:
         """Return the seconds until a job's next run; 0 if this call started or skipped one."""
         service = self._store.view().services.get(service_id)
-        if service is None or service.job is None:
+        schedule = self._schedules.get(service_id)
+        if service is None or service.job is None or schedule is None:
             return NEVER
         next_ns = compute_due_ns(schedule, service.job, now_ns)
         if next_ns > now_ns:

@@ -29,12 +29,12 @@ _CHUNK_SIZE = 100
 # updates: a node's changes accumulate for this long after its last update.
 _HIGH_LOAD_NODE_COUNT = 32
 _MIN_INTERVAL_S = 0.3
-# A message and the reports that answer it cost far more than a task in them. So under load, nodes
-# are served at this rate for as long as more changes arrive, and at least at this rate afterwards.
+# A message and the reports that answer it cost far more than a task in them. So while changes keep
+# arriving, a manager under load serves nodes at this rate, after a burst of one second's worth.
 _NODES_PER_S = 300
-_MIN_NODES_PER_PACED_TURN = 8
-_MAX_NODES_PER_TURN = 32
 _CHANGES_END_AFTER_S = 0.2
+_MIN_NODES_PER_PACED_TURN = 8
+_MAX_NODES_PER_TURN = 16
 
 StatusReport = tuple[str, TaskStatus]
 """A task's id and its status as reported by the node."""
@@ -55,7 +55,9 @@ class DispatchLoop:
         self._outboxes: dict[str, _Outbox] = {}
         self._pending_nodes: OrderedDict[str, None] = OrderedDict()
         self._has_new_changes = False
-        self._changed_s = self._served_s = -NEVER
+        self._changed_s = -NEVER
+        # The time up to which the served nodes have used the rate.
+        self._used_until_s = -NEVER
 
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
@@ -90,7 +92,8 @@ class DispatchLoop:
         if self._has_new_changes:
             self._has_new_changes, self._changed_s = False, now_s
         is_loaded = len(self._pending_nodes) > _HIGH_LOAD_NODE_COUNT
-        count = int(min((now_s - self._served_s) * _NODES_PER_S, _MAX_NODES_PER_TURN))
+        self._used_until_s = max(self._used_until_s, now_s - 1)
+        count = int(min((now_s - self._used_until_s) * _NODES_PER_S, _MAX_NODES_PER_TURN))
         is_paced = is_loaded and now_s < self._changed_s + _CHANGES_END_AFTER_S
         if is_paced and count < _MIN_NODES_PER_PACED_TURN:
             return (_MIN_NODES_PER_PACED_TURN - count) / _NODES_PER_S
@@ -101,7 +104,7 @@ class DispatchLoop:
                 if wait_s > 0 and is_loaded:
                     return wait_s
                 outbox.wake(now_s)
-                self._served_s = now_s
+                self._used_until_s = min(self._used_until_s + 1 / _NODES_PER_S, now_s)
             del self._pending_nodes[node_id]
         return 0.0 if self._pending_nodes else NEVER
 

@@ -28,7 +28,7 @@ from manager.core.orchestrator.draft import get_slot_key
 from manager.core.orchestrator.omitted_slots import MAX_SLOTS_PER_PASS, SlotKey
 from manager.core.orchestrator.reconcile import reconcile
 from manager.core.orchestrator.replicated import get_replicas
-from manager.core.orchestrator.slot_index import SlotIndex, may_change_class
+from manager.core.orchestrator.slot_index import SlotIndex
 from manager.core.orchestrator.slots import is_global
 from manager.core.orchestrator.view import ServiceView, is_temporarily_down, is_up
 from manager.core.store.apply import StoreEvent
@@ -267,18 +267,20 @@ class OrchestrateLoop:
     def _on_task_event(self, event: StoreEvent, task: Task) -> None:
         service_id = task.service_id
         index = self._indexes.get(service_id)
-        if index is not None and may_change_class(event.old, task):
-            index.changed.add(get_slot_key(task))
-            if len(index.changed) == MAX_SLOTS_PER_PASS:  # else the next change would wait for them
-                self._queue.add(service_id)
+        is_quiet = index is not None and index.record(event.old, task) and not index.is_updating
+        if index is not None and len(index.changed) == MAX_SLOTS_PER_PASS:
+            self._queue.add(service_id)  # or else the next relevant change would wait for them
         if self._dependents:
             if _may_unblock_dependents(event.old, task):
                 self._enqueue(self._dependents.find(task.service_name))
             if service_id in self._dependents:
                 self._queue.add(service_id)
+        is_being_drained = service_id in self._drained_ids
+        if is_quiet and not is_being_drained:
+            return
         if self._triggers is None or self._triggers.version != self._store.version:
             self._triggers = TaskTriggers(self._store.view())
-        if self._triggers.is_relevant(event, is_being_drained=service_id in self._drained_ids):
+        if self._triggers.is_relevant(event, is_being_drained=is_being_drained):
             self._queue.add(service_id)
 
     def _on_node_event(self, action: StoreAction, old: Node | None, node: Node) -> None:

@@ -53,6 +53,8 @@ class RoleLoop:
                     with suppress(TimeoutError):
                         async with asyncio.timeout(_POLL_S):
                             await anext(changes)
+                    while changes.poll():  # the next pass covers all changes so far
+                        pass
 
     async def reconcile(self) -> bool:
         """Apply the planned actions; return whether any succeeded, since more may then be due.

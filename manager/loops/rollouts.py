@@ -12,6 +12,7 @@ from api.errors import Unavailable
 from manager.access.core.placement import restrict_nodes
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.rollout import Rollout
+from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import update_policy
 from manager.core.orchestrator.draft import get_slot_key
@@ -22,11 +23,13 @@ from manager.core.rollout.failures import find_failed_tasks
 from manager.core.rollout.machine import TaskCounts, advance, desired_canaries
 from manager.core.rollout.nodes import list_rollout_nodes
 from manager.core.store.apply import StoreEvent
+from manager.core.store.command import Action
 from manager.core.store.query import View
-from manager.core.store.tables import NODES, ROLLOUTS, SERVICES, TASKS
+from manager.core.store.tables import ACCESS_SETTINGS, NODES, ROLLOUTS, SERVICES, TASKS
 from manager.core.store.watch import WatchFilter
 from manager.gateway.core.reports import GatewayReports
 from manager.loops.controller import NEVER, run_controller
+from manager.loops.delay_queue import DelayQueue
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
@@ -51,6 +54,7 @@ class RolloutLoop:
         self._now_ns = now_ns
         self._reports = reports
         self._active_service_ids: dict[str, None] = {}
+        self._queue = DelayQueue()
 
     async def run(self) -> None:
         """Advance rollouts until cancelled."""
@@ -59,6 +63,7 @@ class RolloutLoop:
             WatchFilter(SERVICES),
             WatchFilter(TASKS),
             WatchFilter(NODES),
+            WatchFilter(ACCESS_SETTINGS),
         )
         await run_controller(self, self._store, self._clock, *filters)
 
@@ -67,24 +72,37 @@ class RolloutLoop:
         self._active_service_ids = {
             rollout.id: None for rollout in view.rollouts if not rollout.is_finished
         }
+        for service_id in self._active_service_ids:
+            self._queue.add(service_id)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Resync after a rollout has changed. Other events only wake the loop."""
-        if isinstance(event.object, Rollout):
-            self.resync(self._store.view())
+        """Enqueue the rollouts that a change may affect."""
+        match event.object:
+            case Task(service_id=service_id) | Service(id=service_id):
+                if service_id in self._active_service_ids:
+                    self._queue.add(service_id)
+            case Rollout(id=service_id) as rollout:
+                if rollout.is_finished or event.action is Action.REMOVE:
+                    self._active_service_ids.pop(service_id, None)
+                else:
+                    self._active_service_ids[service_id] = None
+                    self._queue.add(service_id)
+            case _:
+                for service_id in self._active_service_ids:
+                    self._queue.add(service_id)
 
     async def reconcile(self) -> float:
-        """Advance each rollout as far as possible."""
-        delay_s = NEVER
-        for service_id in self._active_service_ids:
+        """Advance the rollouts that are due."""
+        for service_id in self._queue.pop_due(self._clock.now_s()):
             try:
-                delay_s = min(delay_s, await self._advance(service_id))
+                delay_s = await self._advance(service_id)
             except Unavailable:
                 raise
             except Exception:  # one rollout must not stop the others
                 log.exception("rollout.failed", service_id=service_id)
-                delay_s = min(delay_s, _RETRY_S)
-        return delay_s
+                delay_s = _RETRY_S
+            self._queue.add(service_id, self._clock.now_s() + delay_s)
+        return self._queue.delay_s(self._clock.now_s())
 
     async def _advance(self, service_id: str) -> float:
         """Take one rollout's next step if it is due; return the seconds until the next check."""
@@ -92,11 +110,12 @@ class RolloutLoop:
         rollout = view.rollouts.get(service_id)
         if rollout is None or rollout.is_finished or service_id not in view.services:
             return NEVER
-        now_ns = self._now_ns()
+        now_ns, started_s = self._now_ns(), self._clock.now_s()
         request_verdict = self._reports.evaluate_step(view, rollout, now_ns)
         advanced, due_ns = advance(
             rollout, replace(count_tasks(view, rollout), requests=request_verdict), now_ns
         )
+        self._queue.cool_down(service_id, started_s, self._clock.now_s())
         if advanced is rollout:
             return max(due_ns - now_ns, 0) / _NS_PER_S if due_ns else NEVER
         log.info("rollout.changed", service_id=service_id, state=describe(advanced))

@@ -24,12 +24,15 @@ from manager.core.store.watch import WatchFilter
 from manager.ports.issuer import Issuer
 from manager.store.replicated_store import ReplicatedStore
 from pki.tls_info import tls_info
+from process.batches import iter_batches
 
 log = structlog.get_logger(__name__)
 
 # Changes are batched for this long, since every node is updated during a rotation.
 _DEBOUNCE_S = 0.1
 _CACHE_SIZE = 20_000
+# A check may verify a signature for each node.
+_NODES_PER_CHECK = 50
 
 
 class RootRotationLoop:
@@ -72,20 +75,19 @@ class RootRotationLoop:
         root = cluster.root
         if root != self._root:
             self._root, self._pending_nodes = root, set()
-            progress = self._check_progress(view.nodes, root)
+            nodes = list(view.nodes)
         else:
-            nodes = [
-                node
-                for node_id in changed_node_ids
-                if (node := view.nodes.get(node_id)) is not None
-            ]
-            progress = self._check_progress(nodes, root)
+            nodes = list(filter(None, map(view.nodes.get, changed_node_ids)))
             self._pending_nodes.difference_update(changed_node_ids)
-        self._pending_nodes.update(progress.waiting)
-        if progress.to_renew:
-            log.info("rotation.asking", nodes=len(progress.to_renew))
+        to_renew: list[str] = []
+        async for batch in iter_batches(nodes, _NODES_PER_CHECK):
+            progress = self._check_progress(batch, root)
+            self._pending_nodes.update(progress.waiting)
+            to_renew += progress.to_renew
+        if to_renew:
+            log.info("rotation.asking", nodes=len(to_renew))
             await self._store.batch(
-                self._build_renewal_change(node_id, root) for node_id in progress.to_renew
+                self._build_renewal_change(node_id, root) for node_id in to_renew
             )
         elif root.rotation is not None and not self._pending_nodes:
             await self._finish(root)

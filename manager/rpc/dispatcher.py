@@ -97,7 +97,9 @@ class DispatcherService:
         sessions.connections.record(node_id, connections_from_wire(request))
         sessions.record_usage(node_id, usage_from_wire(request))
         return HeartbeatResponse(
-            period_ms=round(period_s * 1000), counted_services=sessions.connections.services
+            period_ms=round(period_s * 1000),
+            counted_services=sessions.connections.services,
+            usage_period_ms=round(sessions.stats.compute_node_period_s(node_id) * 1000),
         )
 
     async def Pause(self, request: PauseRequest, context: ServerCall) -> PauseResponse:

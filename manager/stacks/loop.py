@@ -27,6 +27,7 @@ from manager.stacks.core.progress import assess_deploy
 from manager.stacks.transitions import advance_deploy
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
+from process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 
@@ -76,7 +77,9 @@ class StackLoop:
 
     async def reconcile(self) -> float:
         """Take the steps that are due."""
+        time_slice = TimeSlice(now_s=self._clock.now_s)
         for stack in self._queue.pop_due(self._clock.now_s()):
+            await time_slice.yield_if_over()
             with isolate("stack", stack, self._retry):
                 await self._reconcile_stack(stack)
         return self._queue.delay_s(self._clock.now_s())

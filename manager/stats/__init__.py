@@ -10,5 +10,6 @@ Invariants:
 - All times are on the leader's monotonic clock. Nodes report durations only.
 - A node can report only on itself and on its own tasks.
 - Queries start from the cluster's objects, so a removed object disappears before it is forgotten.
+- The leader asks for at most `MAX_SAMPLES_PER_S`: in a large cluster, most heartbeats carry none.
 - Work on all tasks is done in batches, between which the event loop runs.
 """

@@ -25,11 +25,15 @@ class StatsLoop:
         self._clock = clock
         self._stats = stats
 
+    @property
+    def _interval_s(self) -> float:
+        return max(_SUM_INTERVAL_S, self._stats.sample_period_s)
+
     async def run(self) -> None:
-        """Record every five seconds, and prune every minute, until cancelled."""
+        """Record and prune until cancelled; a large cluster does so as rarely as it samples."""
         while True:
             for _ in range(_SUMS_PER_PRUNE):
-                await self._clock.sleep(_SUM_INTERVAL_S)
+                await self._clock.sleep(self._interval_s)
                 await self.record_services()
             await self.prune()
 
@@ -40,7 +44,9 @@ class StatsLoop:
             for service in services:
                 tasks = await sum_tasks(self._stats, view.tasks.by(service=service.id), now_s)
                 if (usage := tasks.usage) is not None:
-                    self._stats.services.add(service.id, UsageSample(usage, _SUM_INTERVAL_S), now_s)
+                    self._stats.services.add(
+                        service.id, UsageSample(usage, self._interval_s), now_s
+                    )
 
     async def prune(self) -> None:
         """Forget removed objects, and objects without a sample in the last hour."""

@@ -26,7 +26,7 @@ from manager.cluster.tasks.render import to_api
 from manager.core.dispatcher.member_names import get_container_id
 from manager.core.objects.task import Task
 from manager.core.store.query import View
-from manager.tunnel.core.references import TaskFinder, is_task_reference
+from manager.tunnel.core.references import is_task_reference, require_exec_task, require_task
 from manager.tunnel.relay import RequestRelay, build_request_head
 from manager.tunnel.tunnels import Tunnels
 from protos.skep.v1.tunnel_pb2 import RequestHead
@@ -51,7 +51,6 @@ class TunnelForwarder:
         self._checked_app = AccessMiddleware(self._forward, access)
         self._tunnels = tunnels
         self._get_view = get_view
-        self._finder = TaskFinder()
         self._interrupted_execs: deque[str] = deque(maxlen=REMEMBERED_EXECS)
 
     def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
@@ -94,7 +93,7 @@ class TunnelForwarder:
             await response(scope, receive, send)
 
     def _find_container(self, resolved_ref: str, ref: str) -> Task:
-        task = self._finder.require(self._get_view(), resolved_ref)
+        task = require_task(self._get_view(), resolved_ref)
         if not get_container_id(task):
             state, reason = task.status.State.name.lower(), task.status.Err or "it has no container"
             raise NoSuchContainer(f"{ref}: its task is {state}: {reason}")
@@ -103,7 +102,7 @@ class TunnelForwarder:
     def _find_exec(self, operation: Operation, exec_id: str) -> Task:
         if operation.name == "ExecInspect" and exec_id in self._interrupted_execs:
             raise ExecInterrupted
-        return self._finder.require_exec(self._get_view(), exec_id)
+        return require_exec_task(self._get_view(), exec_id)
 
     async def _inspect_task(self, request: Request, task: Task, head: RequestHead) -> Response:
         """Return a response with the fields of both the container and the task.

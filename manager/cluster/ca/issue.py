@@ -16,6 +16,7 @@ from manager.core.ca.tokens import verify_join_token
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import IssuanceState, Node, NodeCertificate
 from manager.core.store.query import View
+from manager.core.store.tables import request_key
 from manager.core.store.transaction import Transaction
 from manager.core.validate.nodes import check_availability
 from pki.certificates import CertificateRole, Identity, verify_csr
@@ -122,4 +123,5 @@ def _build_certificate_record(role: NodeRole, csr: bytes, chain: bytes) -> NodeC
 
 def _find_node_by_csr(view: View, csr: bytes) -> Node | None:
     """Return the node whose certificate was issued for this CSR."""
-    return next((node for node in view.nodes if node.certificate.request == csr), None)
+    nodes = view.nodes.by(request=request_key(csr))
+    return next((node for node in nodes if node.certificate.request == csr), None)

@@ -10,7 +10,7 @@ from manager.core.objects.task import Task
 SlotKey = int | str
 """A slot's number, or the node for a global service."""
 
-MAX_SLOTS_PER_PASS: Final = 1000
+MAX_SLOTS_PER_PASS: Final = 500
 """How many slots of a large service are classified, filled or removed at a time."""
 
 

@@ -19,7 +19,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import needs_update
-from manager.core.orchestrator.draft import ServiceDraft
+from manager.core.orchestrator.draft import ServiceDraft, get_slot_key
 from manager.core.orchestrator.ending_leases import has_ending_lease
 from manager.core.orchestrator.global_ import meets_constraints
 from manager.core.orchestrator.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
@@ -32,8 +32,8 @@ from manager.drain.core.lifecycle import is_healthy
 class SlotIndex:
     """The classified slots of a replicated or global service that is in no rollout.
 
-    `changed` holds the slots to classify. The owner adds a slot when its tasks or their nodes
-    change, and starts a new index when `is_valid_for` fails.
+    The owner records each change of a task, adds the slots on changed nodes to `changed`, and
+    starts a new index when `is_valid_for` fails.
     """
 
     def __init__(self, service: Service, keys: Iterable[SlotKey]) -> None:
@@ -43,11 +43,37 @@ class SlotIndex:
         self._omitted = OmittedSlots()
         self._is_in_use = False
 
+    @property
+    def is_updating(self) -> bool:
+        """Whether an update of the service is running."""
+        return self._update is not None
+
     def is_valid_for(self, service: Service) -> bool:
         """Return whether the classes hold for a version of the service; scaling keeps them."""
         spec = service.spec
         has_same_spec = spec is self._spec or replace(spec, Mode=self._spec.Mode) == self._spec
         return has_same_spec and get_running_update(service) == self._update
+
+    def record(self, old: Task | None, task: Task) -> bool:
+        """Record a task's change; return whether it only continues an omitted slot's start.
+
+        old: None for a new task, and `task` itself for a deleted task.
+        """
+        key = get_slot_key(task)
+        is_progress = (
+            old is not None
+            and old is not task
+            and key in self._omitted.starting
+            and key not in self.changed
+            and task.desired_state is TaskState.RUNNING
+            and _is_starting_or_healthy(task)
+        )
+        if not is_progress:
+            self.changed.add(key)
+        elif task.status.State is TaskState.RUNNING:
+            self._omitted.starting.remove(key)
+            self._omitted.filled[key] = task.node_id
+        return is_progress
 
     def refresh(
         self,
@@ -75,16 +101,6 @@ class SlotIndex:
             return None
         self.changed = set()  # an emptied set keeps its memory
         return omitted
-
-
-def may_change_class(old: Task | None, task: Task) -> bool:
-    """Return whether a task's change concerns the index; the steps before it runs do not."""
-    return (
-        old is None
-        or old is task  # it was deleted
-        or task.status.State.rank >= TaskState.RUNNING.rank
-        or old.desired_state is not task.desired_state
-    )
 
 
 def _try_omit(
@@ -132,9 +148,7 @@ def _try_omit_empty(
 
 def _is_undisturbed(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task is starting or healthy, and may stay on its node."""
-    if task.desired_state is not TaskState.RUNNING or has_ending_lease(task):
-        return False
-    if task.status.State.rank >= TaskState.RUNNING.rank and not is_healthy(task):
+    if task.desired_state is not TaskState.RUNNING or not _is_starting_or_healthy(task):
         return False
     if not task.node_id:
         return True
@@ -142,6 +156,12 @@ def _is_undisturbed(draft: ServiceDraft, task: Task) -> bool:
     if node is None or not may_keep_tasks(node):
         return False
     return bool(task.slot) or meets_constraints(draft.service, node)
+
+
+def _is_starting_or_healthy(task: Task) -> bool:
+    if task.status.State.rank < TaskState.RUNNING.rank:
+        return True
+    return is_healthy(task) and not has_ending_lease(task)
 
 
 def _has_active_node(draft: ServiceDraft, task: Task) -> bool:

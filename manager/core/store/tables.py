@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Any, Generic, TypeVar
+from zlib import crc32
 
 from api.cluster_errors import (
     ConfigExists,
@@ -236,6 +237,25 @@ def _contents_of_stack(revision: StackRevision) -> list[str]:
     return [*ids.union(content.id for snapshot in snapshots for content in snapshot.contents)]
 
 
+def _container(task: Task) -> tuple[str, ...]:
+    container = task.status.ContainerStatus
+    return (container_key(container.ContainerID),) if container and container.ContainerID else ()
+
+
+def container_key(container_id: str) -> str:
+    """Return a key in the index `container`. Many containers share it, which saves memory."""
+    return container_id[:3]
+
+
+def _certificate_request(node: Node) -> tuple[str, ...]:
+    return (request_key(node.certificate.request),) if node.certificate.request else ()
+
+
+def request_key(csr: bytes) -> str:
+    """Return a key in the index `request`. Different requests may share it."""
+    return str(crc32(csr))
+
+
 def _slot(task: Task) -> tuple[str, ...]:
     return (slot_key(task.service_id, task.slot),) if task.service_id and task.slot else ()
 
@@ -254,6 +274,7 @@ NODES: Table[Node] = Table(
         "label": _label_index(_spec_labels, "spec"),
         "role": TableIndex(lambda node: (node.role.value,), ("role",)),
         "wanted_role": TableIndex(lambda node: (node.spec.Role,), ("spec",)),
+        "request": TableIndex(_certificate_request, ("certificate",)),
         "membership": TableIndex(lambda node: ("manager",) if node.manager else (), ("manager",)),
     },
     not_found_error=NoSuchNode,
@@ -281,6 +302,7 @@ TASKS: Table[Task] = Table(
         "service": _attribute_index("service_id"),
         "node": _attribute_index("node_id"),
         "slot": TableIndex(_slot, ("service_id", "slot")),
+        "container": TableIndex(_container, ("status.ContainerStatus",)),
         "network": TableIndex(_networks_of_task, ("networks",)),
         "content": TableIndex(_contents_of_task, ("spec", "reload")),
     },

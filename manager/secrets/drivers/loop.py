@@ -24,6 +24,7 @@ from manager.core.store.watch import WatchFilter
 from manager.core.validate.secrets import SECRET_LIMIT_BYTES
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.dispatch import DispatchLoop
+from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.secrets.drivers.core.problems import is_same_error, with_driver_error
 from manager.secrets.drivers.core.protocol import (
     CAPABILITY,
@@ -73,8 +74,10 @@ class DriverLoop:
             await run_controller(self, self._store, self._clock, WatchFilter(TASKS))
 
     def resync(self, view: View) -> None:
-        """Track all tasks, and forget those that are gone."""
-        for task_id in {*self._values.task_ids, *(task.id for task in view.tasks.scan())}:
+        """Track the tasks with secrets of drivers, and forget those that are gone."""
+        secrets = (secret for secret in view.secrets.scan() if is_plugin_secret(secret.spec))
+        task_ids = (task.id for secret in secrets for task in view.tasks.by(content=secret.id))
+        for task_id in {*self._values.task_ids, *task_ids}:
             self._track(task_id, view)
         for scope in self._values.scopes:  # the values outlive a failure of this loop
             self._wake_worker(scope)

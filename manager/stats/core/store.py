@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import Enum, auto
 from typing import Final
+from zlib import crc32
 
 from api.types.usage import UsageReport, UsageSample
 from manager.core.store.query import View
@@ -13,7 +14,10 @@ from manager.stats.core.series import RETENTION_S, SeriesTable, TimedSample
 STEP_S: Final = 30
 TASK_STEP_S: Final = 300
 
-# A sample is current for three heartbeat periods, and at least this long.
+MAX_SAMPLES_PER_S: Final = 10_000
+"""The rate of samples that the leader asks for; each costs it some microseconds."""
+
+# A sample is current for three periods of heartbeats or of samples, and at least this long.
 _MIN_MAX_AGE_S = 15.0
 _MAX_AGE_PERIODS = 3
 _MIN_WINDOW_S = 0.001
@@ -33,6 +37,8 @@ class StatsStore:
 
     started_s:     when the term began.
     get_period_s:  returns the heartbeat period.
+
+    `sample_period_s` is the mean time between a node's samples, if heartbeats are more frequent.
     """
 
     def __init__(self, started_s: float, get_period_s: Callable[[], float] = float) -> None:
@@ -41,12 +47,19 @@ class StatsStore:
         self.services = SeriesTable(STEP_S)
         self.tasks = SeriesTable(TASK_STEP_S)
         self.problems: dict[str, ReportProblem] = {}
+        self.sample_period_s = 0.0
         self._get_period_s = get_period_s
 
     @property
     def max_age_s(self) -> float:
         """How long a sample counts as current."""
-        return max(_MAX_AGE_PERIODS * self._get_period_s(), _MIN_MAX_AGE_S)
+        return max(
+            _MAX_AGE_PERIODS * max(self._get_period_s(), self.sample_period_s), _MIN_MAX_AGE_S
+        )
+
+    def compute_node_period_s(self, node_id: str) -> float:
+        """Return a node's time between samples. It varies, so that nodes do not report together."""
+        return self.sample_period_s * (0.75 + crc32(node_id.encode()) / 2**33)
 
     def record(self, view: View, node_id: str, report: UsageReport | None, now_s: float) -> None:
         """Store the report in a node's heartbeat; None means that the heartbeat had none.
@@ -54,6 +67,8 @@ class StatsStore:
         A malformed report is ignored as a whole. Samples of tasks that are not assigned to the node
         are skipped: the node may not know yet that a task was removed.
         """
+        tasks = view.tasks
+        self.sample_period_s = len(tasks) / MAX_SAMPLES_PER_S
         if report is None or not _is_valid_report(report):
             problem = ReportProblem.UNSUPPORTED if report is None else ReportProblem.MALFORMED
             self.problems[node_id] = problem
@@ -62,7 +77,6 @@ class StatsStore:
         time_s = now_s - report.age_s
         if report.node is not None:
             self.nodes.add(node_id, report.node, time_s)
-        tasks = view.tasks
         for task_id, sample in report.tasks.items():
             task = tasks.get(task_id)
             if task is not None and task.node_id == node_id:

@@ -5,74 +5,59 @@ from __future__ import annotations
 import re
 
 from api.errors import AmbiguousPrefix, NoSuchContainer, NoSuchExec
-from api.ids import EXEC_CONTAINER_DIGITS, get_exec_container_prefix
+from api.ids import get_exec_container_prefix
 from api.types.tasks import TaskState
 from manager.core.dispatcher.member_names import get_container_id
 from manager.core.objects.task import Task
 from manager.core.store.query import View
-from manager.core.store.tables import slot_key
+from manager.core.store.tables import container_key, slot_key
 
 # A shorter prefix would often match by chance, and hide images and services from `docker inspect`.
 MIN_PREFIX_CHARACTERS = 6
-_CACHE_SIZE = 1024
 _SLOT = re.compile(r"[0-9]{1,9}")
 _HEX = re.compile(r"[0-9a-f]{1,64}")
 
 
-class TaskFinder:
-    """Resolves references.
+def find_task(view: View, ref: str) -> Task | None:
+    """Return the task with this name, id or container id, or with such a prefix of an id.
 
-    Tasks have no index by container, which would cost every cluster memory. Instead, the finder
-    caches the containers that it has seen, so that the calls of one command scan at most once.
+    Errors:  AmbiguousPrefix.
     """
+    ref = ref.removeprefix("/")
+    return _find_by_name(view, ref) if "." in ref else _find_by_id(view, ref)
 
-    def __init__(self) -> None:
-        self._task_by_container: dict[str, str] = {}
 
-    def find(self, view: View, ref: str) -> Task | None:
-        """Return the task with this name, id or container id, or with such a prefix of an id.
+def require_task(view: View, ref: str) -> Task:
+    """Return the task that `find_task` returns. Errors: NoSuchContainer, AmbiguousPrefix."""
+    task = find_task(view, ref)
+    if task is None:
+        raise NoSuchContainer(ref)
+    return task
 
-        Errors:  AmbiguousPrefix.
-        """
-        ref = ref.removeprefix("/")
-        task = _find_by_name(view, ref) if "." in ref else self._find_by_id(view, ref)
-        if task is not None and (container_id := get_container_id(task)):
-            if len(self._task_by_container) >= _CACHE_SIZE:
-                self._task_by_container.clear()
-            self._task_by_container[container_id[:EXEC_CONTAINER_DIGITS]] = task.id
-        return task
 
-    def require(self, view: View, ref: str) -> Task:
-        """Return the task that `find` returns. Errors: NoSuchContainer, AmbiguousPrefix."""
-        task = self.find(view, ref)
-        if task is None:
-            raise NoSuchContainer(ref)
-        return task
-
-    def require_exec(self, view: View, exec_id: str) -> Task:
-        """Return the task in whose container an exec runs. Errors: NoSuchExec, AmbiguousPrefix."""
-        task = self.find(view, get_exec_container_prefix(exec_id))
-        if task is None:
-            raise NoSuchExec(exec_id)
-        return task
-
-    def _find_by_id(self, view: View, ref: str) -> Task | None:
-        if len(ref) < MIN_PREFIX_CHARACTERS:
-            return None
-        cached = view.tasks.get(self._task_by_container.get(ref[:EXEC_CONTAINER_DIGITS], ""))
-        if cached is not None and get_container_id(cached).startswith(ref):
-            return cached
-        tasks = view.tasks.find_by_prefix(ref)
-        if _HEX.fullmatch(ref):
-            tasks += [task for task in view.tasks.scan() if get_container_id(task).startswith(ref)]
-        if len(tasks) > 1:
-            raise AmbiguousPrefix(ref)
-        return tasks[0] if tasks else None
+def require_exec_task(view: View, exec_id: str) -> Task:
+    """Return the task in whose container an exec runs. Errors: NoSuchExec, AmbiguousPrefix."""
+    task = find_task(view, get_exec_container_prefix(exec_id))
+    if task is None:
+        raise NoSuchExec(exec_id)
+    return task
 
 
 def is_task_reference(task: Task, ref: str) -> bool:
     """Return whether `GET /tasks/{ref}` also finds the task by this reference."""
     return task.id.startswith(ref) or ref == task.name
+
+
+def _find_by_id(view: View, ref: str) -> Task | None:
+    if len(ref) < MIN_PREFIX_CHARACTERS:
+        return None
+    tasks = view.tasks.find_by_prefix(ref)
+    if _HEX.fullmatch(ref):
+        candidates = view.tasks.by(container=container_key(ref))
+        tasks += [task for task in candidates if get_container_id(task).startswith(ref)]
+    if len(tasks) > 1:
+        raise AmbiguousPrefix(ref)
+    return tasks[0] if tasks else None
 
 
 def _find_by_name(view: View, name: str) -> Task | None:

@@ -111,12 +111,14 @@ class HeartbeatRequest(_message.Message):
     def __init__(self, session_id: _Optional[str] = ..., connections: _Optional[_Union[ConnectionCounts, _Mapping]] = ..., usage: _Optional[_Union[UsageReport, _Mapping]] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
-    __slots__ = ("period_ms", "counted_services")
+    __slots__ = ("period_ms", "counted_services", "usage_period_ms")
     PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
     COUNTED_SERVICES_FIELD_NUMBER: _ClassVar[int]
+    USAGE_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
     period_ms: int
     counted_services: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, period_ms: _Optional[int] = ..., counted_services: _Optional[_Iterable[str]] = ...) -> None: ...
+    usage_period_ms: int
+    def __init__(self, period_ms: _Optional[int] = ..., counted_services: _Optional[_Iterable[str]] = ..., usage_period_ms: _Optional[int] = ...) -> None: ...
 
 class ConnectionCounts(_message.Message):
     __slots__ = ("counts",)

@@ -20,7 +20,7 @@ async def test_connections_are_counted_for_the_services_that_heartbeats_name() -
     await until(lambda: plane.counted == [()])
 
     manager.counted_services, plane.connections = ("s",), counts
-    assert await connections.send_heartbeat(manager, "session", 1) == 5
+    assert (await connections.send_heartbeat(manager, "session", 1)).period_s == 5
     await until(lambda: plane.counted == [(), ("s",)])
     await connections.send_heartbeat(manager, "session", 1)
     clock.advance(3)

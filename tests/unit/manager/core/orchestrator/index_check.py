@@ -13,7 +13,7 @@ from manager.core.orchestrator.actions import Action, CreateTask, ReconcilePlan
 from manager.core.orchestrator.draft import get_slot_key
 from manager.core.orchestrator.omitted_slots import SlotKey
 from manager.core.orchestrator.reconcile import reconcile
-from manager.core.orchestrator.slot_index import SlotIndex, may_change_class
+from manager.core.orchestrator.slot_index import SlotIndex
 from manager.core.orchestrator.slots import is_global
 from manager.core.orchestrator.view import ServiceView
 
@@ -35,7 +35,7 @@ class IndexCheck:
             return
         if self._index is None or not self._index.is_valid_for(service):
             self._index, self._tasks, self._nodes = SlotIndex(service, ()), {}, {}
-        self._index.changed.update(self._find_changed_slots(view))
+        self._record_changes(self._index, view)
 
         def load(key: SlotKey) -> list[Task]:
             return [task for task in view.tasks if get_slot_key(task) == key]
@@ -48,7 +48,7 @@ class IndexCheck:
         assert _count(plan.actions) == _count(expected.actions)
         assert plan.wake_ns == expected.wake_ns
 
-    def _find_changed_slots(self, view: ServiceView) -> set[SlotKey]:
+    def _record_changes(self, index: SlotIndex, view: ServiceView) -> None:
         old_tasks, self._tasks = self._tasks, {task.id: task for task in view.tasks}
         old_nodes, self._nodes = self._nodes, dict(view.nodes)
         node_ids = {
@@ -56,12 +56,16 @@ class IndexCheck:
             for node_id in (*old_nodes, *view.nodes)
             if old_nodes.get(node_id) is not view.nodes.get(node_id)
         }
-        changed = [task for task in old_tasks.values() if task.id not in self._tasks]
+        for task in old_tasks.values():
+            if task.id not in self._tasks:
+                index.record(task, task)
         for task in view.tasks:
-            old = old_tasks.get(task.id)
-            if task.node_id in node_ids or (old is not task and may_change_class(old, task)):
-                changed.append(task)
-        return {*map(get_slot_key, changed), *(node_ids if is_global(view.service) else ())}
+            if old_tasks.get(task.id) is not task:
+                index.record(old_tasks.get(task.id), task)
+            if task.node_id in node_ids:
+                index.changed.add(get_slot_key(task))
+        if is_global(view.service):
+            index.changed.update(node_ids)
 
 
 def _count(actions: Iterable[Action]) -> Counter[str]:

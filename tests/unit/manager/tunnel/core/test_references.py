@@ -11,7 +11,7 @@ from api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from manager.core.objects.service import JobRun, Service
 from manager.core.objects.task import Task
 from manager.core.store.query import View
-from manager.tunnel.core.references import TaskFinder
+from manager.tunnel.core.references import find_task
 from tests.fakes.small_cluster import small_cluster
 
 CONTAINER = "c0ffee" + "12" * 29
@@ -37,7 +37,7 @@ async def view_of(*tasks: Task, job: JobRun | None = None) -> View:
 
 
 def find(view: View, ref: str) -> str | None:
-    found = TaskFinder().find(view, ref)
+    found = find_task(view, ref)
     return None if found is None else found.id
 
 
@@ -67,10 +67,9 @@ async def test_reference_finds_the_task(ref: str) -> None:
      "shop_web.²", f"shop_web.{'9' * 5000}", f"{CONTAINER[:20]}0"],
 )  # fmt: skip
 async def test_other_references_find_nothing(ref: str) -> None:
-    view, finder = await view_of(task("task0001", container=CONTAINER)), TaskFinder()
-    finder.find(view, "task0001")  # fills the cache
+    view = await view_of(task("task0001", container=CONTAINER))
 
-    assert finder.find(view, ref) is None
+    assert find_task(view, ref) is None
 
 
 async def test_global_task_is_named_by_its_node() -> None:
