@@ -72,8 +72,9 @@ class SnapshotManager:
         )
 
     def request(self) -> None:
-        """Request a snapshot."""
-        self._snapshot_due.set()
+        """Request a snapshot, unless one is being taken: Raft asks again if that is outdated."""
+        if not self._snapshot_lock.locked():
+            self._snapshot_due.set()
 
     async def run(self) -> None:
         """Take snapshots whenever one is due, until cancelled. Errors: LogFailed."""

@@ -25,11 +25,12 @@ Invariants:
 - The store never waits for a watcher: a slow one learns that it missed events, and reads the state
   again.
 - Snapshots of every schema are in tests/data/store, and must stay readable.
-- The garbage collector scans objects only once (`startup/gc_tuning.py`). They have no cycles,
+- The garbage collector scans objects at most once (`startup/gc_tuning.py`). They have no cycles,
   and a full collection over a million objects would stop the process for a second. Stored Structs
   have `gc=False`.
 
-Limits: 1.5 MB and about 400 objects per entry; 2,000 past events; 50,000 unread events per watcher.
+Limits: 1.5 MB, about 400 objects and 20 ms of work per entry; 2,000 past events; 50,000 unread
+events per watcher.
 
 To add a kind of object: see tables.py. To add a field, also deep inside a stored object: give it a
 default, raise `SCHEMA` by one, and add its line to additions.py. Never change a field's stored name

@@ -58,7 +58,15 @@ class FieldCodec:
     takes an old and a new object, and returns the fields that differ; `blank` has the defaults.
     """
 
-    __slots__ = ("_decoders", "_interners", "attributes", "blank", "diff", "table")
+    __slots__ = (
+        "_decoders",
+        "_interners",
+        "attributes",
+        "blank",
+        "diff",
+        "optional_types",
+        "table",
+    )
 
     def __init__(self, table: Table[Any]) -> None:
         self.table = table
@@ -66,6 +74,7 @@ class FieldCodec:
         fields = structs.fields(table.type)[_BASE_FIELD_COUNT:]
         types = {f.encode_name: f.type for f in fields}
         self.attributes = {f.encode_name: f.name for f in fields}
+        self.optional_types = {name: field_type | None for name, field_type in types.items()}
         self.diff = _compile_diff(self.attributes)
         self._decoders: Mapping[str, Decoder[Any]] = {n: Decoder(t) for n, t in types.items()}
         string_interners = {name: intern for name, field_type in types.items() if field_type is str}
@@ -178,7 +187,7 @@ class FieldReader:
     """Decodes objects, and interns their values so that equal values are one object."""
 
     def __init__(self) -> None:
-        self._cache: OrderedDict[tuple[str, str, bytes], Any] = OrderedDict()
+        self._cache: OrderedDict[tuple[object, bytes], Any] = OrderedDict()
         # For each kind and field: the last encoding, its value, and the name of the attribute.
         self._last: defaultdict[FieldCodec, dict[str, tuple[Raw, Any, str]]] = defaultdict(dict)
 
@@ -215,11 +224,14 @@ class FieldReader:
         return structs.replace(codec.blank if old is None else old, **values)
 
     def _decode_shared(self, codec: FieldCodec, name: str, raw: Raw) -> Any:
-        key = (codec.table.kind, name, bytes(raw))
+        """Decode a value once for all fields of its type, such as a spec and its revision's."""
+        key = (codec.optional_types.get(name), bytes(raw))
         if key in self._cache:
             self._cache.move_to_end(key)
             return self._cache[key]
-        value = self._cache[key] = codec.decode(name, raw)
+        value = codec.decode(name, raw)
+        if value is not None:  # another field of this type may not be optional
+            self._cache[key] = value
         if len(self._cache) > MAX_CACHED_VALUES:
             self._cache.popitem(last=False)
         return value

@@ -10,14 +10,12 @@ read, and at the end. An object that an entry writes several times is thus index
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
-from itertools import chain
-from operator import itemgetter
 from typing import Any, Generic
 
 from immutables import Map
 
 from manager.core.store.state import Ids, StoreState, TableState, with_ids, without_ids
-from manager.core.store.tables import T, Table, TableIndex
+from manager.core.store.tables import T, Table
 
 
 class TableDraft(Generic[T]):
@@ -76,38 +74,28 @@ def _merge_writes(state: TableState[T], writes: dict[str, T | None]) -> TableSta
         elif old is not None:
             del objects[object_id]
             removed.append(old)
-    indexes = state.indexes
-    if created or removed or moved:
-        indexes = {
-            name: _update_index(indexes[name], index, created, removed, moved)
-            for name, index in table.indexes.items()
-        }
+    is_indexed = not (created or removed or moved)
+    indexes = state.indexes if is_indexed else _reindex(state, created, removed, moved)
     return TableState(table, objects.finish(), indexes)
 
 
-def _update_index(
-    sets: Map[str, Ids],
-    index: TableIndex[T],
-    created: Sequence[T],
-    removed: Sequence[T],
-    moved: Sequence[tuple[T, T]],
-) -> Map[str, Ids]:
-    """Return an index with these changes. `moved` has the objects with a changed indexed field."""
-    keys, values = index.keys, index.values
-    rekeyed = [
-        (old, new) for old, new in moved if values(old) != values(new) and keys(old) != keys(new)
-    ]
-    if not (created or removed or rekeyed):
-        return sets
-    mutation = sets.mutate()
-    for key, ids in _group_ids(chain(removed, map(itemgetter(0), rekeyed)), keys).items():
-        if remaining := without_ids(mutation[key], ids):
-            mutation[key] = remaining
-        else:
-            del mutation[key]
-    for key, ids in _group_ids(chain(created, map(itemgetter(1), rekeyed)), keys).items():
-        mutation[key] = with_ids(mutation.get(key, ()), ids)
-    return mutation.finish()
+def _reindex(
+    state: TableState[T], created: list[T], removed: list[T], moved: list[tuple[T, T]]
+) -> dict[str, Map[str, Ids]]:
+    """Return the indexes after these changes. `moved` has objects with a changed indexed field."""
+    indexes = dict(state.indexes)
+    for name, index in state.table.indexes.items():
+        keys, values = index.keys, index.values
+        leaving, entering = removed.copy(), created.copy()
+        for old, new in moved:
+            if values(old) != values(new) and keys(old) != keys(new):
+                leaving.append(old)
+                entering.append(new)
+        if leaving and (ids_by_key := _group_ids(leaving, keys)):
+            indexes[name] = _update_index(indexes[name], ids_by_key, without_ids)
+        if entering and (ids_by_key := _group_ids(entering, keys)):
+            indexes[name] = _update_index(indexes[name], ids_by_key, with_ids)
+    return indexes
 
 
 def _group_ids(items: Iterable[T], keys: Callable[[T], Sequence[str]]) -> dict[str, list[str]]:
@@ -119,6 +107,20 @@ def _group_ids(items: Iterable[T], keys: Callable[[T], Sequence[str]]) -> dict[s
             else:
                 ids_by_key[key] = [item.id]
     return ids_by_key
+
+
+def _update_index(
+    sets: Map[str, Ids],
+    ids_by_key: dict[str, list[str]],
+    combine: Callable[[Ids, Sequence[str]], Ids],
+) -> Map[str, Ids]:
+    mutation = sets.mutate()
+    for key, ids in ids_by_key.items():
+        if combined := combine(mutation.get(key, ()), ids):
+            mutation[key] = combined
+        else:
+            del mutation[key]
+    return mutation.finish()
 
 
 class StoreDraft:

@@ -9,8 +9,8 @@ equal snapshots. Readers accept any order.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
-from typing import Any, Final
+from collections.abc import Generator, Iterable, Iterator
+from typing import Any, Final, TypeAlias
 
 import msgspec
 from msgspec import Raw, Struct, structs
@@ -30,6 +30,8 @@ CHUNK_BYTES: Final = 256 * 1024
 _LENGTH_BYTES: Final = 4
 # The objects that are grouped, or merged into the maps, in one step of a few milliseconds.
 _STEP_OBJECTS: Final = 2_000
+
+_Groups: TypeAlias = dict[str, list[StoredObject]]
 
 
 class Row(Struct, frozen=True, array_like=True, gc=False):
@@ -80,22 +82,30 @@ def encode_snapshot(state: StoreState) -> Iterator[bytes]:
     yield _encode_frame(
         schema, SnapshotHeader(format=FORMAT, version=state.version, sequence=state.sequence)
     )
-    for table in state.tables.values():
-        if table.size():
-            yield from _encode_table(table, schema)
     count = sum(table.size() for table in state.tables.values())
+    groups_by_kind: dict[str, _Groups] = {}
+    for kind in state.tables:
+        if state.tables[kind].size():
+            groups_by_kind[kind] = yield from _group_objects(state.tables[kind])
+    # Objects that change from now on are freed group by group, instead of all at the end.
+    del state
+    for kind, groups in groups_by_kind.items():
+        yield from _encode_groups(_ChunkWriter(get_codec(kind), schema), groups)
     yield _encode_frame(schema, SnapshotTrailer(objects=count))
 
 
-def _encode_table(table: TableState[Any], schema: int) -> Iterator[bytes]:
-    """Yield the objects group by group, since each chunk repeats the shared values that it uses."""
+def _group_objects(table: TableState[Any]) -> Generator[bytes, None, _Groups]:
+    """Return the objects by group, since each chunk repeats the shared values that it uses."""
     groups: defaultdict[str, list[StoredObject]] = defaultdict(list)
     for count, object_id in enumerate(_sorted_ids(table), 1):
         item = table.objects[object_id]
         groups[table.table.group(item)].append(item)
         if count % _STEP_OBJECTS == 0:
             yield b""
-    writer = _ChunkWriter(get_codec(table.table.kind), schema)
+    return groups
+
+
+def _encode_groups(writer: _ChunkWriter, groups: _Groups) -> Iterator[bytes]:
     for key in list(groups):
         for item in groups.pop(key):
             if writer.add(item):

@@ -16,32 +16,34 @@ FIRST_SCHEMA = 1
 MAX_TUPLE_IDS = 24
 """The largest set of ids kept as a tuple, which is smaller than a map and faster to copy."""
 
-Ids: TypeAlias = "tuple[str, ...] | Map[str, None]"
-"""A set of ids: a sorted tuple if it is small, else a persistent map without values.
+Ids: TypeAlias = "str | tuple[str, ...] | Map[str, None]"
+"""A set of ids: its only id, a sorted tuple if it is small, else a persistent map without values.
 
 The representation depends on the size only, not on the set's history.
 """
 
 
-def ids_of(ids: Ids | None) -> Collection[str]:
+def ids_of(ids: Ids) -> Collection[str]:
     """Return the set's ids as a collection."""
-    return () if ids is None else ids
+    return (ids,) if isinstance(ids, str) else ids
 
 
 def with_ids(ids: Ids, added: Sequence[str]) -> Ids:
     """Return a set with at least one more id, which it does not have yet."""
-    if not isinstance(ids, tuple):
+    if isinstance(ids, Map):
         return ids.update(dict.fromkeys(added)) if len(added) > 1 else ids.set(added[0], None)
-    if len(added) > 1 or len(ids) == MAX_TUPLE_IDS:
-        return _pack({*ids, *added})
+    if len(added) > 1 or isinstance(ids, str) or len(ids) == MAX_TUPLE_IDS:
+        return _pack({*ids_of(ids), *added})
+    if not ids:
+        return added[0]
     position = bisect_left(ids, added[0])
     return (*ids[:position], added[0], *ids[position:])
 
 
 def without_ids(ids: Ids, removed: Sequence[str]) -> Ids:
     """Return a set without some of its ids."""
-    if isinstance(ids, tuple):
-        return _pack({*ids}.difference(removed))
+    if not isinstance(ids, Map):
+        return _pack({*ids_of(ids)}.difference(removed))
     mutation = ids.mutate()
     for object_id in removed:
         mutation.pop(object_id, None)
@@ -50,7 +52,9 @@ def without_ids(ids: Ids, removed: Sequence[str]) -> Ids:
 
 
 def _pack(ids: Collection[str]) -> Ids:
-    return Map(dict.fromkeys(ids)) if len(ids) > MAX_TUPLE_IDS else tuple(sorted(ids))
+    if len(ids) > MAX_TUPLE_IDS:
+        return Map(dict.fromkeys(ids))
+    return min(ids) if len(ids) == 1 else tuple(sorted(ids))
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +71,7 @@ class TableState(Generic[T]):
 
     def ids(self, index: str, key: str) -> Collection[str]:
         """Return the ids of the objects with this key, in no particular order."""
-        return ids_of(self.indexes[index].get(key))
+        return ids_of(self.indexes[index].get(key, ()))
 
     def all(self) -> Iterable[T]:
         """Return all objects, in no particular order."""

@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from api.types.tasks import TaskState, TaskStatus
+from manager.core.objects.revision import Revision
 from manager.core.store.apply import apply
 from manager.core.store.codec import FieldReader
 from manager.core.store.command import Action, decode_command
@@ -89,6 +90,17 @@ def test_tasks_of_one_command_share_their_metadata_and_equal_statuses() -> None:
     )
 
     assert len({(id(t.meta), id(t.status)) for t in state.tables["task"].all()}) == 1
+
+
+def test_a_spec_and_its_copy_in_a_revision_are_one_object() -> None:
+    state = state_after(
+        lambda tx: tx.services.create(WEB),
+        lambda tx: tx.revisions.create(Revision(id="r1", spec=WEB.spec)),
+        state=state_after(lambda tx: tx.raise_schema(SCHEMA)),
+        index=2,
+    )
+
+    assert state.tables["service"].objects["s1"].spec is state.tables["revision"].objects["r1"].spec
 
 
 def test_command_based_on_a_stale_state_is_void() -> None:
