@@ -18,6 +18,7 @@ from manager.adapters.lazy_image_verifier import LazyImageVerifier
 from manager.adapters.manager_client import ManagerClient
 from manager.adapters.membership_client import MembershipClient
 from manager.consensus.consensus import Consensus
+from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import WatchFilter
 from manager.leader.run_loops import TermLoops, run_leader_loops
@@ -178,8 +179,9 @@ class ManagerComponents:
                 return await self.consensus.read_barrier()
 
     async def _wait_for_cluster_object(self) -> None:
-        with self.store.watch(WatchFilter(CLUSTERS)) as changes:
-            while not len(self.store.view().clusters):
+        while not len(self.store.view().clusters):
+            # The watch lags if the state arrives as a snapshot.
+            with suppress(LaggedBehind), self.store.watch(WatchFilter(CLUSTERS)) as changes:
                 await anext(changes)
 
     async def _run_standalone_tasks(self) -> None:

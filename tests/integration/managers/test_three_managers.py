@@ -48,6 +48,22 @@ def _set_role(manager: ManagerProcess, node: dict[str, Any], role: str) -> Manag
     return manager.request("POST", target, {**node["Spec"], "Role": role})
 
 
+def test_manager_joins_after_the_log_was_compacted(make_manager: MakeManager) -> None:
+    first, second = make_manager(), make_manager()
+    first.init()
+    swarm = first.get("/swarm")
+    spec = {**swarm["Spec"], "Raft": {"SnapshotInterval": 2, "LogEntriesForSlowFollowers": 1}}
+    target = f"/swarm/update?version={swarm['Version']['Index']}"
+    assert first.request("POST", target, spec).status == 200
+    for name in "abc":
+        assert _create_secret(first, name).status == 201
+    wait_until(lambda: "raft.dump_taken" in first.log())
+
+    join(second, first)
+
+    assert _secret_names(second) == {"a", "b", "c"}
+
+
 def test_every_manager_shows_the_same_nodes_and_takes_writes(three: Managers) -> None:
     # The leader may still be updating the node that joined last.
     wait_until(lambda: len({json.dumps(manager.get("/nodes")) for manager in three}) == 1)
