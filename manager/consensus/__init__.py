@@ -20,8 +20,9 @@ Invariants:
   is retained together with the entries that follow it.
 - A removed member is notified and stops; its messages are rejected from then on. A node that has
   lost its log must rejoin with a new Raft id.
-- Proposals and finished writes are processed immediately (`RaftDriver.process_now`); everything
-  else waits for the next iteration of the event loop.
+- Proposals and a leader's finished writes are processed immediately (`RaftDriver.process_now`);
+  everything else waits for the next iteration of the event loop.
+- A follower that keeps up acknowledges an append before it applies the entries committed by it.
 
 Limits: 1.5 MiB per command; 64 MiB of uncommitted proposals; a snapshot every 10,000 entries or
 32 MiB.

@@ -55,6 +55,11 @@ class Applier:
         self.member_table = MemberTable()
         self._applied_bytes = 0
 
+    @property
+    def backlog(self) -> int:
+        """The number of messages that are not completely applied."""
+        return len(self._queue)
+
     def put(self, message: Message) -> None:
         """Queue a message."""
         self._queue.append((message, 0))

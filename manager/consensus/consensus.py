@@ -114,7 +114,7 @@ class Consensus:
             take_staged_snapshot=self._inbound.take_staged_snapshot,
             deliver=self._deliver,
             restore=self._restore,
-            on_responded=self._process_now,
+            on_responded=self._on_written,
         )
 
     def _create_driver(self) -> RaftDriver:
@@ -326,8 +326,8 @@ class Consensus:
     def _deliver(self, message: Message) -> None:
         self._driver.deliver(message)
 
-    def _process_now(self) -> None:
-        self._driver.process_now()
+    def _on_written(self) -> None:
+        self._driver.on_written()
 
     def _send(self, message: Message) -> None:
         if message.kind is MessageKind.SNAPSHOT:

@@ -14,6 +14,7 @@ from manager.core.raft.errors import MessageRefused, ProposalDropped, ProposalTo
 from manager.core.raft.messages import LOCAL_APPEND, LOCAL_APPLY, Message
 from manager.core.raft.raft import Raft
 from manager.core.raft.ready import Ready
+from manager.core.raft.status import RaftRole
 
 log = structlog.get_logger(__name__)
 
@@ -49,6 +50,7 @@ class RaftDriver:
         self._is_scheduled = False
         self._is_processing = False
         self._has_stopped = False
+        self._is_leader = False
 
     def wake(self) -> None:
         """Schedule processing of the core's output."""
@@ -65,6 +67,13 @@ class RaftDriver:
             self.wake()
         else:
             self._process()
+
+    def on_written(self) -> None:
+        """Continue after a write. A follower first lets the transport send its acknowledgement."""
+        if self._is_leader:
+            self.process_now()
+        else:
+            self.wake()
 
     def stop(self) -> None:
         """Stop processing permanently."""
@@ -119,8 +128,10 @@ class RaftDriver:
     def _process_one(self) -> bool:
         """Handle one Ready, or apply one batch; return False when nothing is left."""
         if not self._raft.has_ready():
-            return self._applier.step()
+            return not self._should_write_first() and self._applier.step()
         ready = self._raft.ready()
+        if ready.soft_state:
+            self._is_leader = ready.soft_state.role is RaftRole.LEADER
         for message in ready.messages:
             match message.to:
                 case to if to == LOCAL_APPEND:
@@ -132,3 +143,10 @@ class RaftDriver:
         if ready.soft_state or ready.read_states:
             self._on_state(ready)
         return True
+
+    def _should_write_first(self) -> bool:
+        """Return whether a follower applies after its write, for which the leader's clients wait.
+
+        An append often commits the previous entry. With a backlog, applying cannot wait.
+        """
+        return not self._is_leader and self._writer.is_busy and self._applier.backlog == 1

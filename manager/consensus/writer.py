@@ -50,6 +50,11 @@ class LogWriter:
         self._is_writing = False
         self._is_commit_due = False
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether a message waits for its responses."""
+        return self._is_writing or bool(self._queue)
+
     def put(self, message: Message) -> None:
         """Queue a message. Respond immediately if it needs no write and none is pending.
 
@@ -61,7 +66,7 @@ class LogWriter:
             self._latest_hard_state = HardState(
                 term=message.term, vote=message.vote, commit=message.commit
             )
-        if self._is_writing or self._queue or self._needs_write(message):
+        if self.is_busy or self._needs_write(message):
             self._queue.append(message)
             self._has_work.set()
         else:

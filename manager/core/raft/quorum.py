@@ -42,8 +42,8 @@ def vote_result(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResul
     if not voters:
         return VoteResult.WON
     quorum = len(voters) // 2 + 1
-    granted = sum(votes.get(voter, False) for voter in voters)
-    missing = sum(voter not in votes for voter in voters)
+    cast_votes = list(map(votes.get, voters))
+    granted, missing = cast_votes.count(True), cast_votes.count(None)
     if granted >= quorum:
         return VoteResult.WON
     return VoteResult.PENDING if granted + missing >= quorum else VoteResult.LOST

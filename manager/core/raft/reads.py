@@ -53,7 +53,8 @@ def is_only_voter(state: RaftState) -> bool:
 
 
 def _is_quorum_with_reader(state: RaftState, request: Message) -> bool:
-    return _is_thrifty_quorum(state, {state.id: True, request.sender: True})
+    members = {state.id: True, request.sender: True}
+    return request.sender != state.id and _is_thrifty_quorum(state, members)
 
 
 def _is_thrifty_quorum(state: RaftState, members: dict[int, bool]) -> bool:

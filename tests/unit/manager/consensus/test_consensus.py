@@ -96,6 +96,23 @@ async def test_quorum_without_the_leaders_own_disk_commits() -> None:
         await wait_for_outcome(network, proposal)
 
 
+async def test_follower_applies_a_single_entry_after_its_next_write() -> None:
+    async with raft_network(3) as network:
+        leader, follower = network.members[1], network.members[2]
+        receive = follower.inbound.receive
+        follower.inbound.receive = lambda sender, sent: sent[0].entries and receive(sender, sent)
+        index = await wait_for_outcome(network, asyncio.create_task(leader.propose(command(7))))
+        await network.until(lambda: follower.status().last_index == index, "it to have the entry")
+        network.logs[2].hold()
+
+        await wait_for_outcome(network, asyncio.create_task(leader.propose(command(8))))
+        status = follower.status()
+        network.logs[2].release()
+
+        assert (status.commit_index, status.applied_index) == (index, index - 1)
+        await network.until(lambda: network.registers[2].values.get("a") == 7, "it to apply")
+
+
 async def test_failed_write_stops_the_member() -> None:
     async with raft_network(3) as network:
         network.logs[1].fails = True
