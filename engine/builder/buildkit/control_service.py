@@ -29,6 +29,9 @@ from process.tasks import run_to_completion
 from protos.buildkit import control_pb2 as wire
 from protos.buildkit.status_pb2 import Status
 
+# Each message costs both sides a window update and a ping, so progress is sent in batches.
+_STATUS_INTERVAL_S = 0.05
+
 
 class ControlService:
     """Implements the Control service, except `Session`, which `BuildKitServer` serves."""
@@ -124,7 +127,7 @@ class ControlService:
                 yield response
             return
         build = await self._builds.wait_for_build(request.Ref)
-        async for events in build.journal.follow():
+        async for events in build.journal.follow(_STATUS_INTERVAL_S):
             for response in to_status_responses(events):
                 yield response
 

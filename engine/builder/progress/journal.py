@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
+from contextlib import suppress
 
 from engine.builder.progress.events import ProgressEvent, VertexLog
 from process.notifier import Notifier
@@ -16,7 +18,7 @@ class ProgressJournal:
 
     def __init__(self) -> None:
         self._events: list[ProgressEvent] = []
-        self._is_closed = False
+        self._closed = asyncio.Event()
         self._changed = Notifier()
         self._step_log_bytes: dict[str, int] = {}
         self._total_log_bytes = 0
@@ -30,7 +32,7 @@ class ProgressJournal:
 
     def close(self) -> None:
         """Close the journal. Subscribers stop after they have read the remaining events."""
-        self._is_closed = True
+        self._closed.set()
         self._changed.notify()
 
     @property
@@ -38,14 +40,21 @@ class ProgressJournal:
         """All events so far."""
         return tuple(self._events)
 
-    async def follow(self) -> AsyncIterator[list[ProgressEvent]]:
-        """Yield all events in batches, until the journal is closed."""
+    async def follow(self, interval_s: float = 0) -> AsyncIterator[list[ProgressEvent]]:
+        """Yield all events in batches, until the journal is closed.
+
+        After a batch, events collect for `interval_s`, or until the journal is closed.
+        """
         position = 0
         while True:
             if position < len(self._events):
                 batch, position = self._events[position:], len(self._events)
                 yield batch
-            elif self._is_closed:
+                if interval_s:
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(interval_s):
+                            await self._closed.wait()
+            elif self._closed.is_set():
                 return
             else:
                 await self._changed.wait()

@@ -1,6 +1,8 @@
-"""The journal limits how much build output it keeps."""
+"""The journal limits how much build output it keeps, and yields it in batches."""
 
 from __future__ import annotations
+
+import asyncio
 
 from engine.builder.progress.events import VertexLog
 from engine.builder.progress.journal import ProgressJournal
@@ -26,6 +28,21 @@ def test_step_log_is_clipped_once_without_affecting_other_steps() -> None:
 
     assert [MEGABYTE, b"\n[output clipped, log limit 2MiB reached]\n"] == loud
     assert [b"hello"] == log(journal, "quiet", b"hello")
+
+
+async def test_events_within_the_interval_form_one_batch_that_closing_releases() -> None:
+    journal = ProgressJournal()
+    batches = journal.follow(interval_s=3600)
+    log(journal, "step", b"first")
+    assert len(await anext(batches)) == 1
+
+    second_batch = asyncio.ensure_future(anext(batches))
+    for data in (b"second", b"third"):
+        await asyncio.sleep(0)
+        log(journal, "step", data)
+    journal.close()
+
+    assert len(await second_batch) == 2
 
 
 def test_logs_are_clipped_at_the_build_limit() -> None:
