@@ -57,12 +57,19 @@ class Getter:
 
     def get(self) -> None:
         """Send the request and read the response; raise RuntimeError unless it is a 200."""
-        self._socket.sendall(self._request)
+        self._exchange(self._request)
+
+    def ping(self) -> None:
+        """Ping the daemon on this connection."""
+        self._exchange(b"GET /_ping HTTP/1.1\r\nHost: x\r\n\r\n")
+
+    def _exchange(self, request: bytes) -> None:
+        self._socket.sendall(request)
         response = self._socket.recv(1 << 20)
         while (end := response.find(b"\r\n\r\n")) < 0:
             response += self._socket.recv(1 << 20)
         if not response.startswith(b"HTTP/1.1 200 "):
-            message = f"{self._request!r}: {response[:200]!r}"
+            message = f"{request!r}: {response[:200]!r}"
             raise RuntimeError(message)
         head = response[:end].lower()
         _, has_length, rest = head.partition(b"\r\ncontent-length: ")

@@ -70,24 +70,21 @@ def _exec_cli(server: Server) -> float:
 
 
 def _first_inspect(server: Server) -> float:
-    """Time the first inspect of a container that has just started."""
+    """Time the first inspect of a new container, after a ping as the docker CLI sends it."""
     api = Connection(server.socket)
     ref = _create(api, HostConfig={"NetworkMode": "none"})
     api.call("POST", f"/containers/{ref}/start")
-    elapsed_ms = _time_inspect(server, ref)
+    getter = Getter(server.socket, f"/containers/{ref}/json")
+    getter.ping()
+    elapsed_ms = 1000 * seconds(getter.get)
     api.call("DELETE", f"/containers/{ref}?force=1")
     return elapsed_ms
 
 
 def _inspect_after_restart(server: Server) -> float:
-    """Time a daemon's first request other than a ping: the inspect of a stopped container."""
+    """Time a new connection and its inspect, which is a daemon's first request except pings."""
     ref = _create(Connection(server.socket))
     server.restart()
-    return _time_inspect(server, ref)
-
-
-def _time_inspect(server: Server, ref: str) -> float:
-    """Return the milliseconds of one inspect on a new connection, as the docker CLI makes it."""
     return 1000 * seconds(lambda: Getter(server.socket, f"/containers/{ref}/json").get())
 
 

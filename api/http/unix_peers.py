@@ -30,7 +30,8 @@ def is_unix_peer(transport: Any) -> bool:
 
 def identify_unix_peer(transport: Any) -> Principal:
     """Return the peer, without groups."""
-    return _build_principal(_read_credentials(transport)[1])
+    uid = _read_credentials(transport)[1]
+    return _build_principal(uid, _get_user_name_once(uid))
 
 
 def start_group_lookup(transport: Any) -> asyncio.Future[Principal] | None:
@@ -85,11 +86,18 @@ def _look_up(uid: int, gid: int, gids: list[int] | None) -> Principal:
     if gids is None:
         gids = os.getgrouplist(_get_name(pwd.getpwuid, uid), gid)
     unique = list(dict.fromkeys((gid, *gids)))[:MAX_GROUPS]
-    return _build_principal(uid, tuple(_get_name(grp.getgrgid, group) for group in unique))
+    groups = tuple(_get_name(grp.getgrgid, group) for group in unique)
+    return _build_principal(uid, _get_name(pwd.getpwuid, uid), groups)
 
 
-def _build_principal(uid: int, groups: tuple[str, ...] = ()) -> Principal:
-    name = f"{_get_name(pwd.getpwuid, uid)}@{socket.gethostname()}"
+@cache
+def _get_user_name_once(uid: int) -> str:
+    """Return the name of root or of this process's user; a new name shows after a restart."""
+    return _get_name(pwd.getpwuid, uid)
+
+
+def _build_principal(uid: int, user: str, groups: tuple[str, ...] = ()) -> Principal:
+    name = f"{user}@{socket.gethostname()}"
     is_server_user = uid != 0 and uid == os.geteuid()
     return Principal(
         PrincipalKind.UNIX_USER, name, uid, groups=groups, is_server_user=is_server_user

@@ -190,18 +190,19 @@ class OverlaySnapshotter:
 
     def driver_data(self, container_id: str, chain_ids: Sequence[str]) -> dict[str, str]:
         """Return LowerDir, MergedDir, UpperDir, WorkDir as inspect shows them."""
-        lower = ":".join(str(self.layer_path(chain)) for chain in reversed(chain_ids))
-        directory = self._roots / container_id
+        # Strings, since pathlib would take a fifth of an inspect's time.
+        layers, directory = str(self._layers), f"{self._roots}/{container_id}"
+        names = [chain.removeprefix("sha256:") for chain in reversed(chain_ids)]
         return {
-            "LowerDir": lower,
-            "MergedDir": str(directory / "merged"),
-            "UpperDir": str(docker_layout.get_upper_dir(directory)),
-            "WorkDir": str(directory / "work"),
+            "LowerDir": ":".join([f"{layers}/{name}/diff" for name in names]),
+            "MergedDir": f"{directory}/merged",
+            "UpperDir": docker_layout.get_upper_dir(directory),
+            "WorkDir": f"{directory}/work",
         }
 
     def rootfs_paths(self, container_id: str, chain_ids: Sequence[str]) -> tuple[Path, list[Path]]:
         """Return the writable layer's directory, and the lower layers' directories, top first."""
-        upper = docker_layout.get_upper_dir(self._roots / container_id)
+        upper = Path(docker_layout.get_upper_dir(f"{self._roots}/{container_id}"))
         return upper, [self.layer_path(chain) for chain in reversed(chain_ids)]
 
     def layer_path(self, chain_id: str) -> Path:
