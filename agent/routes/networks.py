@@ -5,11 +5,13 @@ from __future__ import annotations
 import dataclasses
 from contextlib import suppress
 from functools import partial
+from operator import attrgetter
 from typing import Annotated
 
 from msgspec import UNSET
 from msgspec.structs import replace
 from starlette.requests import Request
+from starlette.responses import Response
 
 from agent.swarm.networks import (
     NodeNetworksEnv,
@@ -21,10 +23,12 @@ from agent.swarm.networks import (
 )
 from api.errors import NotFound
 from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.http.lists import describe_list, parse_page, respond_with_page
 from api.http.openapi import describe
 from api.http.principals import delegate_record, get_annotations, get_principal, get_rights
 from api.http.query import Form, Query
 from api.http.routing import Depends, Router
+from api.paging import Page, select_page
 from api.types.networks import Network, NetworkCreateRequest
 from api.versions import get_api_version
 from engine.containers.in_use import networks_in_use
@@ -36,6 +40,7 @@ router = Router()
 _LISTS_CONTAINERS_BEFORE = 1, 28
 _ENABLE_IPV4_SINCE = 1, 48
 _STATUS_SINCE = 1, 52
+_get_id = attrgetter("Id")
 
 
 async def _from_app(request: Request) -> NodeNetworksEnv:
@@ -52,13 +57,17 @@ async def _from_app(request: Request) -> NodeNetworksEnv:
 Networks = Annotated[NodeNetworksEnv, Depends(_from_app)]
 
 
-@router.get("/networks")
-async def get_networks(env: Networks, query: Query, request: Request) -> JsonResponse:
+@router.get("/networks", openapi_extra=describe_list(Network))
+async def get_networks(env: Networks, query: Query, request: Request) -> Response:
     """List the node's networks and, on a manager, the cluster's."""
-    networks = await list_node_networks(env, query.filters())
+    wanted = parse_page(query, "network")
+    page = Page(await list_node_networks(env, query.filters()))
+    if not wanted.is_whole_list:
+        by_id = sorted(page.items, key=_get_id)
+        page = await select_page(by_id, lambda network: network.Id > wanted.after, wanted, _get_id)
     if get_api_version(request) < _LISTS_CONTAINERS_BEFORE:
-        networks = [await _with_containers(env, network) for network in networks]
-    return JsonResponse(networks)
+        page = Page([await _with_containers(env, network) for network in page.items], page.cursor)
+    return await respond_with_page(page)
 
 
 @router.post("/networks/create")

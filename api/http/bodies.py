@@ -234,8 +234,11 @@ class JsonResponse(BufferedResponse):
 class EncodedJsonResponse(BufferedResponse):
     """A response with JSON that is already encoded, including the final newline."""
 
-    def __init__(self, content: bytes, status: int = 200) -> None:
-        super().__init__(status, _JSON_HEADERS % len(content), content)
+    def __init__(
+        self, content: bytes, status: int = 200, headers: dict[str, str] | None = None
+    ) -> None:
+        lines = "".join(f"{name}: {value}\r\n" for name, value in (headers or {}).items())
+        super().__init__(status, _JSON_HEADERS % len(content) + lines.encode(), content)
 
 
 class EmptyResponse(BufferedResponse):

@@ -18,7 +18,7 @@ from starlette.responses import Response
 
 from api.access.operation import Operation
 from api.access.route_index import list_parameters
-from api.access.table import SKEP_OPERATIONS, find_operation
+from api.access.table import find_operation
 from api.http.bodies import find_json_body
 from api.http.openapi import DESCRIPTION_KEY, Document, RouteDescription
 from api.http.routing import Endpoint, RouteSpec
@@ -53,7 +53,7 @@ class _DescribedRoute:
 
 
 def build_document(routes: Sequence[RouteSpec]) -> Document:
-    """Return the document of the routes that have a description and a row in `SKEP_OPERATIONS`."""
+    """Return the document of the routes that have a description and a row in the table."""
     described = list(_find_described_routes(routes))
     types = [ErrorBody, *(kind for route in described for kind in route.types)]
     schemas, components = msgspec.json.schema_components(types, ref_template=_REF_TEMPLATE)
@@ -75,7 +75,7 @@ def _find_described_routes(routes: Sequence[RouteSpec]) -> Iterator[_DescribedRo
         body = find_json_body(route.endpoint) or (description.request, False)
         for method in route.methods:
             match = find_operation(method, route.path)
-            if match is not None and match[0] in SKEP_OPERATIONS:
+            if match is not None:
                 yield _DescribedRoute(match[0], route, description, *body)
 
 

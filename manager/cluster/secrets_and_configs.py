@@ -17,11 +17,13 @@ from api.access.operation import Resource
 from api.cluster_errors import OnlyLabelsChange, UsedByServices
 from api.filters import Filters
 from api.ids import new_object_id
+from api.paging import Page, PageRequest
 from api.types.configs import ConfigSpec
 from api.types.objects import ClusterObject, IDResponse
 from api.types.secrets import SecretSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.object_filters import NameFilters
+from manager.cluster.paging import select_rows
 from manager.cluster.refs import resolve
 from manager.core.objects.config import Config
 from manager.core.objects.owners import get_owner
@@ -97,16 +99,19 @@ def check_gateway_tls_use(tx: Transaction, stored: Secret | Config) -> tuple[lis
 
 
 async def list_objects(
-    env: ClusterEnv, kind: SecretOrConfigKind[T], filters: Filters
-) -> list[ClusterObject]:
+    env: ClusterEnv, kind: SecretOrConfigKind[T], filters: Filters, request: PageRequest
+) -> Page[ClusterObject]:
     """Return the matching objects. Errors: InvalidFilter."""
     name_filters = NameFilters(filters)
-    return [
-        _render(env, kind, stored)
-        for stored in env.store.view().rows(kind.table)
-        if not kind.is_hidden(stored)
-        and name_filters.matches(stored.id, stored.spec.Name, stored.spec.Labels)
-    ]
+
+    def matches(stored: T) -> bool:
+        spec = stored.spec
+        return not kind.is_hidden(stored) and name_filters.matches(
+            stored.id, spec.Name, spec.Labels
+        )
+
+    page = await select_rows(env.store.view(), kind.table, matches, request)
+    return page.render(lambda stored: _render(env, kind, stored))
 
 
 async def inspect_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> ClusterObject:

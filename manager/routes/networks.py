@@ -7,11 +7,13 @@ from typing import Annotated
 from fastapi import APIRouter, Request
 from msgspec import UNSET
 from msgspec.structs import replace
+from starlette.responses import Response
 
 from api.access.request import OwnedObject
 from api.http.bodies import EmptyResponse, JsonResponse
+from api.http.lists import describe_list, parse_page, respond_with_page
 from api.http.principals import get_access_request
-from api.types.networks import NetworkCreateRequest
+from api.types.networks import Network, NetworkCreateRequest
 from api.versions import get_api_version
 from manager.cluster.networks.create import create_network
 from manager.cluster.networks.inspect import inspect_network
@@ -26,10 +28,10 @@ router = APIRouter()
 _STATUS_SINCE = (1, 52)
 
 
-@router.get("/networks")
-async def get_networks(env: Cluster) -> JsonResponse:
+@router.get("/networks", openapi_extra=describe_list(Network))
+async def get_networks(env: Cluster, query: Query) -> Response:
     """List swarm-scoped networks."""
-    return JsonResponse(await list_networks(env))
+    return await respond_with_page(await list_networks(env, parse_page(query, "network")))
 
 
 @router.post("/networks/create")

@@ -5,10 +5,12 @@ from __future__ import annotations
 from typing import Annotated
 
 from fastapi import APIRouter
+from starlette.responses import Response
 
 from api.http.bodies import EmptyResponse, JsonResponse
+from api.http.lists import describe_list, parse_page, respond_with_page
 from api.http.openapi import describe
-from api.types.nodes import DrainRequest, DrainStatus, NodeSpec
+from api.types.nodes import DrainRequest, DrainStatus, Node, NodeSpec
 from manager.cluster.nodes.inspect import inspect_node
 from manager.cluster.nodes.list import list_nodes
 from manager.cluster.nodes.remove import remove_node
@@ -21,10 +23,12 @@ from manager.routes.object_version import parse_object_version
 router = APIRouter()
 
 
-@router.get("/nodes")
-async def get_nodes(env: Cluster, query: Query) -> JsonResponse:
+@router.get("/nodes", openapi_extra=describe_list(Node))
+async def get_nodes(env: Cluster, query: Query) -> Response:
     """List nodes."""
-    return JsonResponse(await list_nodes(env, query.filters()))
+    return await respond_with_page(
+        await list_nodes(env, query.filters(), parse_page(query, "node"))
+    )
 
 
 @router.get("/nodes/{ref}")

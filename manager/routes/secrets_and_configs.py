@@ -5,14 +5,18 @@ from __future__ import annotations
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Request
+from starlette.responses import Response
 
 from api.errors import InvalidArgument
 from api.http.bodies import EmptyResponse, JsonResponse
+from api.http.lists import describe_list, parse_page, respond_with_page
 from api.http.openapi import describe
 from api.http.principals import get_principal
 from api.label_log import check_and_log_labels
 from api.labels import LabelScope
+from api.types.configs import Config
 from api.types.contents import ContentVersion, RotateResponse
+from api.types.secrets import Secret
 from api.versions import format_version, get_api_version
 from manager.cluster.configs import CONFIG
 from manager.cluster.secrets import SECRET
@@ -34,15 +38,16 @@ _TEMPLATING_SINCE = (1, 37)
 router = APIRouter()
 
 
-def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
+def _add_routes(kind: SecretOrConfigKind[Any], item_type: type[Any]) -> None:
     resource = kind.table.kind
     prefix = f"/{resource}s"
     spec_body = body(kind.spec)
 
-    @router.get(prefix)
-    async def get_all(env: Cluster, query: Query) -> JsonResponse:
+    @router.get(prefix, openapi_extra=describe_list(item_type))
+    async def get_all(env: Cluster, query: Query) -> Response:
         """List the objects."""
-        return JsonResponse(await list_objects(env, kind, query.filters()))
+        page = parse_page(query, resource)
+        return await respond_with_page(await list_objects(env, kind, query.filters(), page))
 
     @router.post(f"{prefix}/create")
     async def post(env: Cluster, request: Request, spec: Any = spec_body) -> JsonResponse:
@@ -92,5 +97,5 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
         return JsonResponse(rotation)
 
 
-for _kind in (SECRET, CONFIG):
-    _add_routes(_kind)
+_add_routes(SECRET, Secret)
+_add_routes(CONFIG, Config)

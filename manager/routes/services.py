@@ -6,14 +6,16 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 from msgspec.structs import replace
+from starlette.responses import Response
 
 from api.errors import InvalidArgument
 from api.http.bodies import EmptyResponse, JsonResponse
+from api.http.lists import describe_list, parse_page, respond_with_page
 from api.http.openapi import describe
 from api.http.principals import get_principal
 from api.http.query import Arguments
 from api.types.revisions import ServiceRevision
-from api.types.services import ServiceCreateResponse, ServiceSpec, ServiceUpdateResponse
+from api.types.services import Service, ServiceCreateResponse, ServiceSpec, ServiceUpdateResponse
 from api.versions import get_api_version
 from manager.cluster.services.create import create_service
 from manager.cluster.services.inspect import inspect_service
@@ -29,12 +31,14 @@ from manager.routes.service_versions import STATUS_SINCE, restrict_spec_to_versi
 router = APIRouter()
 
 
-@router.get("/services")
-async def get_services(env: Cluster, query: Query, request: Request) -> JsonResponse:
+@router.get("/services", openapi_extra=describe_list(Service))
+async def get_services(env: Cluster, query: Query, request: Request) -> Response:
     """List services."""
     with_status = get_api_version(request) >= STATUS_SINCE and query.strict_boolean("status")
-    services = await list_services(env, query.filters(), with_status=with_status)
-    return JsonResponse(services)
+    page = parse_page(query, "service")
+    return await respond_with_page(
+        await list_services(env, query.filters(), page, with_status=with_status)
+    )
 
 
 @router.post("/services/create")

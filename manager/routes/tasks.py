@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from fastapi import APIRouter, Request
+from starlette.responses import Response
 
 from api.http.bodies import JsonResponse
+from api.http.lists import describe_list, parse_page, respond_with_page
+from api.types.tasks import Task
 from manager.cluster.tasks.list import inspect_task, list_tasks
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
@@ -12,14 +15,17 @@ from manager.routes.envs import Cluster
 router = APIRouter()
 
 
-@router.get("/tasks")
-async def get_tasks(request: Request, env: Cluster, query: Query) -> JsonResponse:
+@router.get("/tasks", openapi_extra=describe_list(Task))
+async def get_tasks(request: Request, env: Cluster, query: Query) -> Response:
     """List tasks.
 
     Traefik routes requests to every listed task, so it sees only the tasks that should get traffic.
     """
     is_traefik = request.headers.get("user-agent", "").startswith("Traefik")
-    return JsonResponse(await list_tasks(env, query.filters(), only_serving=is_traefik))
+    page = parse_page(query, "task")
+    return await respond_with_page(
+        await list_tasks(env, query.filters(), page, only_serving=is_traefik)
+    )
 
 
 @router.get("/tasks/{ref}")

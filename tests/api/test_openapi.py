@@ -11,13 +11,15 @@ from openapi_spec_validator import OpenAPIV31SpecValidator, validate
 
 from agent.routes import openapi
 from api.access.operation import Operation, Server
-from api.access.table import SKEP_OPERATIONS
+from api.access.table import OPERATIONS, SKEP_OPERATIONS
 from api.http.app import Api
 from tests.api.served import serve
 from tests.api.test_operations import find_routers, shape
 
 # The metrics port's /traefik is no FastAPI route. It repeats /cluster/traefik.
 DOCUMENTED = [row for row in SKEP_OPERATIONS if row.server is not Server.METRICS_PORT]
+PAGED_LISTS = {"TaskList", "NodeList", "ServiceList", "SecretList", "ConfigList", "NetworkList"}
+DOCUMENTED += [row for row in OPERATIONS if row.name in PAGED_LISTS]
 
 
 async def fetch_daemon_document(path: Path) -> Any:
@@ -58,7 +60,7 @@ def test_operation_has_a_summary_and_schemas(document: Any, row: Operation) -> N
         assert all(content["schema"] for content in message.get("content", {}).values())
 
 
-def test_document_has_none_of_dockers_operations(document: Any) -> None:
+def test_document_has_none_of_dockers_operations_but_the_paged_lists(document: Any) -> None:
     assert set(index_operations(document)) == {shape(row.route) for row in DOCUMENTED}
 
 

@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 from api.filters import Filters
+from api.paging import WHOLE_LIST, Page, PageRequest
 from api.types.nodes import Node
 from manager.cluster.env import ClusterEnv
 from manager.cluster.nodes.filters import NodeFilters
 from manager.cluster.nodes.render import members_by_node_id, to_api
+from manager.cluster.paging import select_rows
+from manager.core.store.tables import NODES
 
 
-async def list_nodes(env: ClusterEnv, filters: Filters) -> list[Node]:
+async def list_nodes(
+    env: ClusterEnv, filters: Filters, request: PageRequest = WHOLE_LIST
+) -> Page[Node]:
     """Return the nodes that match the filters. Errors: InvalidArgument."""
     node_filters = NodeFilters(filters)
     members = members_by_node_id(await env.members.list_from_leader())
-    return [to_api(node, members) for node in env.store.view().nodes if node_filters.matches(node)]
+    page = await select_rows(env.store.view(), NODES, node_filters.matches, request)
+    return page.render(lambda node: to_api(node, members))

@@ -2,17 +2,28 @@
 
 from __future__ import annotations
 
+from itertools import islice
+
 from api.filters import Filters
-from api.types.services import Service, ServiceMode
+from api.paging import Page, PageRequest
+from api.types.services import Service, ServiceMode, ServiceStatus
 from api.types.tasks import RuntimeType
 from manager.cluster.env import ClusterEnv
 from manager.cluster.object_filters import NameFilters
+from manager.cluster.paging import select_rows
 from manager.cluster.services.render import compute_service_status, to_api
 from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service as StoredService
+from manager.core.store.query import View
+from manager.core.store.tables import SERVICES
+from process.time_slice import TimeSlice
+
+_TASKS_PER_STEP = 1000
 
 
-async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool) -> list[Service]:
+async def list_services(
+    env: ClusterEnv, filters: Filters, request: PageRequest, *, with_status: bool
+) -> Page[Service]:
     """Return the matching services; `with_status` adds their task counts.
 
     Errors:  InvalidFilter.
@@ -22,21 +33,42 @@ async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool)
     runtimes = filters.get("runtime", ()) or (RuntimeType.CONTAINER.value,)
     view = env.store.view()
 
+    def matches(service: StoredService) -> bool:
+        return (
+            not service.is_removed
+            and name_filters.matches(service.id, service.spec.Name, service.spec.Labels)
+            and (not modes or get_mode_name(service.spec.Mode) in modes)
+            and (service.spec.TaskTemplate.Runtime or RuntimeType.CONTAINER) in runtimes
+        )
+
+    page = await select_rows(view, SERVICES, matches, request)
+    time_slice = TimeSlice()
+    statuses = {
+        service.id: await _count_tasks(view, service, time_slice)
+        for service in (page.items if with_status else ())
+    }
+
     def render(service: StoredService) -> Service:
-        status = None
-        if with_status:
-            status = compute_service_status(service, view.tasks.by(service=service.id), view.nodes)
-        rendered = to_api(service, view.networks, status=status)
+        rendered = to_api(service, view.networks, status=statuses.get(service.id))
         return env.redactor.hide(rendered, "service", get_owner(service))
 
-    return [
-        render(service)
-        for service in view.services
-        if not service.is_removed
-        and name_filters.matches(service.id, service.spec.Name, service.spec.Labels)
-        and (not modes or get_mode_name(service.spec.Mode) in modes)
-        and (service.spec.TaskTemplate.Runtime or RuntimeType.CONTAINER) in runtimes
-    ]
+    return page.render(render)
+
+
+async def _count_tasks(view: View, service: StoredService, time_slice: TimeSlice) -> ServiceStatus:
+    """Return a service's status, adding up its tasks in steps."""
+    tasks = map(view.tasks.require, view.tasks.list_ids(service=service.id))
+    total = empty = compute_service_status(service, (), view.nodes)
+    while step := list(islice(tasks, _TASKS_PER_STEP)):
+        status = compute_service_status(service, step, view.nodes)
+        total = ServiceStatus(
+            RunningTasks=total.RunningTasks + status.RunningTasks,
+            # The replicas of the spec are in every step's status.
+            DesiredTasks=total.DesiredTasks + status.DesiredTasks - empty.DesiredTasks,
+            CompletedTasks=total.CompletedTasks + status.CompletedTasks,
+        )
+        await time_slice.yield_if_over()
+    return total
 
 
 def get_mode_name(mode: ServiceMode) -> str:

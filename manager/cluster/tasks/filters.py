@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import heapq
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
 
 from api.errors import InvalidArgument
 from api.filters import Filters
+from api.paging import Page, PageRequest, select_page
 from api.types.tasks import RuntimeType, TaskState
 from manager.cluster.object_filters import has_labels, has_prefix, parse_label_filters
+from manager.cluster.paging import get_id, iter_rows
 from manager.cluster.refs import resolve
 from manager.cluster.services.refs import resolve_service
 from manager.core.objects.task import Task
@@ -17,7 +21,7 @@ from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout
 from manager.core.store.query import View
-from manager.core.store.tables import NODES
+from manager.core.store.tables import NODES, TASKS
 
 _SUPPORTED_FILTERS = frozenset(
     {"id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date"}
@@ -54,23 +58,34 @@ class TaskFilters:
         self._runtimes = filters.get("runtime", ()) or (RuntimeType.CONTAINER.value,)
         self._only_up_to_date = bool(filters.get("_up-to-date"))
 
-    def tasks(self) -> Iterable[Task]:
-        """Return the matching tasks, using the most selective index."""
-        candidates: Iterable[Task]
-        if self._service_ids:
-            candidates = (
-                task
-                for service_id in self._service_ids
-                for task in self._view.tasks.by(service=service_id)
-            )
-        elif self._node_ids:
-            candidates = (
-                task for node_id in self._node_ids for task in self._view.tasks.by(node=node_id)
-            )
-        else:
-            candidates = self._view.tasks
-        matching = (task for task in candidates if self._matches(task))
-        return self._hide_rollout_completion(matching) if self._only_up_to_date else matching
+    async def select(self, request: PageRequest, is_wanted: Callable[[Task], bool]) -> Page[Task]:
+        """Return a page of the tasks that match the filters and `is_wanted`."""
+        page = await select_page(
+            self._iter_candidates(request),
+            lambda task: self._matches(task) and is_wanted(task),
+            request,
+            get_id,
+        )
+        if self._only_up_to_date:
+            return Page(self._hide_rollout_completion(page.items), page.cursor)
+        return page
+
+    def _iter_candidates(self, request: PageRequest) -> Iterator[Task]:
+        """Use the most selective index. A whole list is grouped by service or node."""
+        index, ids = (
+            ("service", self._service_ids) if self._service_ids else ("node", self._node_ids)
+        )
+        if not ids:
+            return iter_rows(self._view, TASKS, request.after)
+        groups = (
+            iter_rows(self._view, TASKS, request.after, **{index: id_})
+            for id_ in dict.fromkeys(ids)
+        )
+        return (
+            chain.from_iterable(groups)
+            if request.is_whole_list
+            else heapq.merge(*groups, key=get_id)
+        )
 
     def _hide_rollout_completion(self, tasks: Iterable[Task]) -> Iterator[Task]:
         """Omit tasks so that the Docker CLI does not report convergence during a rollout.

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from functools import cache
+
 from msgspec.structs import replace
 
 from api.filters import Filters
+from api.paging import WHOLE_LIST, Page, PageRequest
 from api.types.tasks import Task, TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.tasks.filters import TaskFilters
@@ -16,24 +19,30 @@ from manager.secrets.reload.core.progress import is_reloading
 
 
 async def list_tasks(
-    env: ClusterEnv, filters: Filters, *, only_serving: bool = False
-) -> list[Task]:
+    env: ClusterEnv,
+    filters: Filters,
+    request: PageRequest = WHOLE_LIST,
+    *,
+    only_serving: bool = False,
+) -> Page[Task]:
     """Return the matching tasks; with `only_serving`, only the tasks that receive traffic.
 
     Errors:  InvalidArgument, NoSuchService, NoSuchNode.
     """
     view = env.store.view()
-    tasks = list(TaskFilters(filters, view).tasks())
-    if only_serving:
-        services = filter(None, map(view.services.get, {task.service_id for task in tasks}))
-        serving_ids = {
-            task.id for service in services for task in list_serving_tasks(view, service)
-        }
-        tasks = [task for task in tasks if task.id in serving_ids]
+
+    @cache
+    def list_serving_ids(service_id: str) -> set[str]:
+        service = view.services.get(service_id)
+        return {task.id for task in list_serving_tasks(view, service)} if service else set()
+
+    page = await TaskFilters(filters, view).select(
+        request, lambda task: not only_serving or task.id in list_serving_ids(task.service_id)
+    )
     if filters.get("_up-to-date"):
         # The Docker CLI follows an update by this filter, and must wait for the reloads too.
-        tasks = [_as_starting(task) if is_reloading(task) else task for task in tasks]
-    return [to_api(task, view, env.redactor) for task in tasks]
+        page = page.render(lambda task: _as_starting(task) if is_reloading(task) else task)
+    return page.render(lambda task: to_api(task, view, env.redactor))
 
 
 def _as_starting(task: StoredTask) -> StoredTask:

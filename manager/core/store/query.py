@@ -114,6 +114,10 @@ class Rows(Generic[T]):
         """Return the number of objects that `by` would return."""
         return len(self._ids(keys))
 
+    def list_ids(self, **keys: str) -> Collection[str]:
+        """Return the ids of the objects that `by` would return, in no particular order."""
+        return self._ids(keys)
+
     def find_by_prefix(self, prefix: str) -> list[T]:
         """Return the objects whose ids start with `prefix`."""
         if len(prefix) < ID_BUCKET_CHARACTERS:

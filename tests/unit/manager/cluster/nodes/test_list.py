@@ -16,7 +16,7 @@ async def test_manager_status_has_leader_and_reachability() -> None:
         cluster.members.members[1] = replace(cluster.members.members[1], is_reachable=False)
 
         statuses = {
-            node.ID: node.ManagerStatus for node in await list_nodes(cluster.env, Filters())
+            node.ID: node.ManagerStatus for node in (await list_nodes(cluster.env, Filters())).items
         }
 
         assert statuses["w1"] is None
@@ -53,7 +53,9 @@ async def test_filters_select_nodes(filters: dict[str, list[str]], expected: lis
             "w2", lambda node: replace(node, spec=replace(node.spec, Labels={"disk": "ssd"}))
         )
 
-        assert expected == [node.ID for node in await list_nodes(cluster.env, Filters(filters))]
+        assert expected == [
+            node.ID for node in (await list_nodes(cluster.env, Filters(filters))).items
+        ]
 
 
 @pytest.mark.parametrize("filters", [{"colour": ["red"]}, {"role": ["king"]}, {"membership": [""]}])

@@ -183,7 +183,7 @@ async def test_clients_see_a_reload_that_has_no_result_yet(web: Harness) -> None
     await web.report(web.tasks[0])
     assert list_used_versions() == [2, 1, 1]
     filters = Filters({"service": ("web",), "_up-to-date": ("true",)})
-    (task,) = await list_tasks(web.cluster.cluster.env, filters)
+    (task,) = (await list_tasks(web.cluster.cluster.env, filters)).items
     assert (task.ID, task.Status.State) == (web.first_ids[0], TaskState.STARTING)
 
 
