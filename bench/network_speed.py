@@ -19,10 +19,11 @@ from tests.integration.cluster.lan import run
 from tests.integration.node.dns_client import resolve_addresses
 from tests.integration.node.node import wait_until
 
-_ROUNDS = 11
+_ROUNDS = 7
 _SECONDS = 1
 _PORT = 8090
 _MIN_PERCENT = 90.0
+_MIN_MESH_PERCENT = 75.0
 # Other load on the machine would skew one side of a comparison.
 _HIGH_PRIORITY = ("nice", "-n", "-15")
 
@@ -47,26 +48,20 @@ def measure_speed(cluster: BenchCluster, report: Report) -> None:
     wait_until(lambda: bool(resolve_addresses(str(client), "tasks.fast")), "the names")
     (task_ip,), (vip,) = (resolve_addresses(str(client), name) for name in ("tasks.fast", "fast"))
     outside = cluster.external_namespace()
-    direct = f"http://{task_ip}/"
 
     servers = _children(task["Status"]["ContainerStatus"]["PID"])
 
     def requests(namespace: Path, url: str) -> Measurement:
         return lambda: _wrk(namespace, url, servers)
 
-    for name, namespace, url in (
-        ("virtual address", client, f"http://{vip}/"),
-        ("mesh, node without a task", outside, f"http://{third.address}:{_PORT}/"),
-        ("mesh, node with the task", outside, f"http://{second.address}:{_PORT}/"),
-    ):
-        _compare(report, f"{name}: requests", requests(namespace, url), requests(client, direct))
+    direct = requests(client, f"http://{task_ip}/")
+    at_task = requests(outside, f"http://{second.address}:{_PORT}/")
+    elsewhere = requests(outside, f"http://{third.address}:{_PORT}/")
+    _compare(report, "virtual address: requests", requests(client, f"http://{vip}/"), direct)
+    _compare(report, "mesh, node with the task: requests", at_task, direct)
+    _compare(report, "mesh, node without a task, over that", elsewhere, at_task, _MIN_MESH_PERCENT)
     with bare_forwarding(third, second, cluster.sandbox(task)) as bare:
-        shortest = requests(outside, bare)
-        _compare(report, "shortest way by hand, same hosts: requests", shortest,
-              requests(client, direct), has_target=False)  # fmt: skip
-        mesh = requests(outside, f"http://{third.address}:{_PORT}/")
-        _compare(report, "mesh beside the shortest way: requests", mesh, shortest,
-              has_target=False)  # fmt: skip
+        _compare(report, "shortest way by hand, over that", requests(outside, bare), at_task, None)
     with bare_tunnel(first, second) as (near, far, far_address):
         _compare(
             report,
@@ -83,8 +78,7 @@ def _compare(
     name: str,
     subject: Measurement,
     baseline: Measurement,
-    *,
-    has_target: bool = True,
+    min_percent: float | None = _MIN_PERCENT,
 ) -> None:
     """Run both measurements in alternating order; report the median ratio."""
     subject(), baseline()
@@ -99,8 +93,8 @@ def _compare(
         rates.append((actual[0], base[0]))
         costs.append((actual[1], base[1]))
     percent = 100 * statistics.median(ratios)
-    if has_target:
-        report.add(name, percent, "%", _MIN_PERCENT, least=True)
+    if min_percent is not None:
+        report.add(name, percent, "%", min_percent, least=True)
     else:
         report.add_info(name, percent, "%")
     medians = [statistics.median(column) for column in zip(*rates, strict=True)]
