@@ -5,18 +5,24 @@ from __future__ import annotations
 import weakref
 from collections.abc import Iterable, Iterator
 from functools import cached_property
-from itertools import chain
+from itertools import chain, islice
+from typing import TypeVar
 
 from msgspec.structs import replace
 
-from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
+from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
 from protos.overlay import change_to_wire, to_wire
 from protos.skep.v1 import overlay_pb2 as wire
+
+T = TypeVar("T")
 
 # Members and services per message, which keeps it well below gRPC's limit.
 _ITEMS_PER_MESSAGE = 2000
 # When sizing a message, this many bytes of certificates count as one item.
 _CERTIFICATE_BYTES_PER_ITEM = 500
+# The same for the ids of targets and of removed members.
+_IDS_PER_ITEM = 50
+_IDS_PER_MESSAGE = _IDS_PER_ITEM * _ITEMS_PER_MESSAGE
 
 
 class _Part:
@@ -26,7 +32,7 @@ class _Part:
         self._change = change
         self.item_count = (
             len(change.members) + sum(map(_count_items, change.services)) + len(change.targets) + 1
-        )
+        ) + _count_ids(change) // _IDS_PER_ITEM
 
     @cached_property
     def encoded(self) -> wire.NetworkChange:
@@ -61,7 +67,7 @@ def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
 def _get_parts(change: NetworkUpdate) -> list[_Part]:
     if id(change) not in _parts_by_update:
         parts = chain.from_iterable(map(_split_by_certificates, _split_by_members(change)))
-        _parts_by_update[id(change)] = [*map(_Part, parts)]
+        _parts_by_update[id(change)] = [*map(_Part, chain.from_iterable(map(_split_by_ids, parts)))]
         weakref.finalize(change, _parts_by_update.pop, id(change))
     return _parts_by_update[id(change)]
 
@@ -84,6 +90,39 @@ def _count_items(service: OverlayService) -> int:
     return (
         1 + sum(len(certificate.pem) for certificate in certificates) // _CERTIFICATE_BYTES_PER_ITEM
     )
+
+
+def _count_ids(change: NetworkUpdate) -> int:
+    return (
+        len(change.removed_members)
+        + sum(len(service.targets) for service in change.services)
+        + sum(len(targets.targets) + len(targets.removed) for targets in change.targets)
+    )
+
+
+def _split_by_ids(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
+    """Move the targets and the removed members to parts of their own, if they are too many."""
+    if _count_ids(change) <= _IDS_PER_MESSAGE:
+        yield change
+        return
+    services = tuple(replace(service, targets={}) for service in change.services)
+    yield replace(change, services=services, targets=(), removed_members=())
+    empty = NetworkUpdate(network_id=change.network_id)
+    added = (TargetsChange(service_id=whole.id, targets=whole.targets) for whole in change.services)
+    for targets in (*added, *change.targets):
+        no_targets = TargetsChange(service_id=targets.service_id)
+        for weights in _cut(targets.targets.items()):
+            yield replace(empty, targets=(replace(no_targets, targets=dict(weights)),))
+        for ids in _cut(targets.removed):
+            yield replace(empty, targets=(replace(no_targets, removed=ids),))
+    for ids in _cut(change.removed_members):
+        yield replace(empty, removed_members=ids)
+
+
+def _cut(items: Iterable[T]) -> Iterator[tuple[T, ...]]:
+    remaining = iter(items)
+    while piece := tuple(islice(remaining, _IDS_PER_MESSAGE)):
+        yield piece
 
 
 def _split_by_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:

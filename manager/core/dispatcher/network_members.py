@@ -86,10 +86,13 @@ def build_network_member(view: View, network_id: str, member_id: str) -> Member 
     return _build_member(member_id, (), attachments, network_id, node)
 
 
-def build_overlay_service(view: View, network: Network, endpoint_id: str) -> OverlayService | None:
+def build_overlay_service(
+    view: View, network: Network, endpoint_id: str, tasks: list[Task]
+) -> OverlayService | None:
     """Return a service with its VIPs and weighted targets; None if it is not on the network.
 
     `endpoint_id` is a service id, or the id of the canary or stable side of the service's rollout.
+    `tasks` are the service's targets on the network, by id.
     """
     service_id, side = split_side_id(endpoint_id)
     service = view.services.get(service_id)
@@ -97,11 +100,6 @@ def build_overlay_service(view: View, network: Network, endpoint_id: str) -> Ove
         return None
     if side:
         return _build_side_service(view, network, service, endpoint_id)
-    tasks = [
-        task
-        for task in view.tasks.by(service=service_id)
-        if is_target_of(view, task, service_id, network.id)
-    ]
     targets = compute_target_weights(view, service, tasks)
     addresses = group_vip_addresses(service.endpoint.VirtualIPs).get(network.id, ())
     route = build_route(view, service, network, targets)

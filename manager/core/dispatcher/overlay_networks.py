@@ -157,7 +157,13 @@ def _read_services(
             current.targets[service_id] = weights
             dirty.members.update(id_ for id_ in weights if id_ not in feed.members)
     for service_id in whole_ids:
-        service = current.services[service_id] = build_overlay_service(view, network, service_id)
+        tasks = []
+        for task in map(view.tasks.require, sorted(view.tasks.list_ids(service=service_id))):
+            if is_target_of(view, task, service_id, network.id):
+                tasks.append(task)
+            yield
+        service = build_overlay_service(view, network, service_id, tasks)
+        current.services[service_id] = service
         if service is not None:
             dirty.members.update(id_ for id_ in service.targets if id_ not in feed.members)
         yield

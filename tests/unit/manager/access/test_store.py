@@ -15,6 +15,7 @@ from api.access.operation import Operation, Reach
 from api.access.table import OPERATIONS
 from api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
 from api.types.stacks import NAMESPACE_LABEL
+from manager.cluster import paging
 from manager.core.objects.claim import Claim, claim_id
 from manager.core.objects.owners import get_owner
 from manager.core.objects.rollout import Rollout, Step
@@ -147,6 +148,19 @@ async def test_lists_hold_only_the_scopes_objects(app: ScopedApp) -> None:
         assert "web_x" in text, target
         assert [name for name in ("web2", "web_admin", "private") if name in text] == [], target
         assert "web2" in json.dumps(await app.request("boss", "GET", target)), target
+
+
+@pytest.mark.parametrize("kind", ["tasks", "services", "secrets", "configs", "networks"])
+async def test_pages_have_only_the_visible_objects(
+    app: ScopedApp, kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    whole = await app.request("deployer", "GET", f"/{kind}")
+    monkeypatch.setattr(paging, "_MAX_SORTED_ROWS", 0)
+
+    page = await app.send("deployer", "GET", f"/{kind}?limit={len(whole)}")
+
+    assert json.loads(page.body) == whole
+    assert b"skep-continue" not in dict(page.headers)
 
 
 async def test_grant_in_the_whole_cluster_lists_all_stacks(app: ScopedApp) -> None:

@@ -6,13 +6,15 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from functools import reduce
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
+from agent.core.overlay_updates import merge_updates
 from api.types.cluster_networks import EndpointSpec, PortConfig
-from api.types.overlay import Member
+from api.types.overlay import Member, NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
 from api.types.tasks import UNHEALTHY
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.core.dispatcher import overlay_networks
@@ -119,6 +121,29 @@ async def test_change_is_built_and_encoded_once_for_all_nodes(
 
         assert mesh.has_targets(0)
         assert calls == {"build_network_member": 1, "change_to_wire": 1}
+
+
+async def test_targets_that_exceed_a_message_are_split_and_rejoined(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(overlay_messages, "_IDS_PER_ITEM", 1)
+    monkeypatch.setattr(overlay_messages, "_IDS_PER_MESSAGE", 2000)
+    ids = [f"{number:025}" for number in range(5000)]
+    service = OverlayService(id="web", names=("web",), targets=dict.fromkeys(ids, 1))
+    removal = TargetsChange(service_id="api", removed=tuple(ids))
+    change = NetworkUpdate(
+        network_id="net", services=(service,), targets=(removal,), removed_members=tuple(ids)
+    )
+
+    messages = [*overlay_messages.split_update(OverlayUpdate(networks=(change,), sequence=1))]
+
+    (joined,) = reduce(merge_updates, map(from_wire, messages)).networks
+    assert max(message.ByteSize() for message in messages) < 2000 * 35
+    assert joined == replace(
+        change,
+        services=(replace(service, targets={}),),
+        targets=(TargetsChange(service_id="web", targets=service.targets), removal),
+    )
 
 
 def test_reader_that_falls_behind_gets_the_net_change_or_starts_again() -> None:

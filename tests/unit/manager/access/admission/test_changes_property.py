@@ -282,7 +282,7 @@ def iter_escapes(view: View, task: Task) -> Iterator[str]:
         yield f"labels {all_labels}"
     for network_ in (n for n in networks.values() if n.spec.Name == "proxy"):
         records = (
-            build_overlay_service(view, network_, task.service_id),
+            build_overlay_service(view, network_, task.service_id, [task]),
             build_network_member(view, network_.id, task.id),
         )
         dns_names = {name for record in filter(None, records) for name in record.names}

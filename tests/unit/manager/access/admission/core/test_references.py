@@ -131,8 +131,8 @@ def test_short_name_resolves_only_on_the_scopes_own_networks(teams):
     view = teams.view
     (task,) = view.tasks.by(service=service.id)
     shared, own = (view.networks.find(name=name) for name in ("proxy", "cart_x"))
-    assert build_overlay_service(view, shared, service.id).names == ("shop_db", "shop_sql")
-    assert build_overlay_service(view, own, service.id).names == ("shop_db", "db")
+    assert build_overlay_service(view, shared, service.id, []).names == ("shop_db", "shop_sql")
+    assert build_overlay_service(view, own, service.id, []).names == ("shop_db", "db")
     assert "db-1" not in build_network_member(view, shared.id, task.id).names
     assert "db-1" in build_network_member(view, own.id, task.id).names
 
