@@ -38,6 +38,35 @@ def test_path_and_query_are_encoded(api: ApiClient, scripted_daemon: ScriptedDae
     ]
 
 
+def _refuse(status: int, retry_after: str) -> bytes:
+    return (
+        f"HTTP/1.1 {status} No\r\nRetry-After: {retry_after}\r\nContent-Length: 0\r\n\r\n".encode()
+    )
+
+
+def test_request_is_repeated_after_the_delay_of_an_overloaded_manager(
+    api: ApiClient, scripted_daemon: ScriptedDaemon, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    delays_s: list[float] = []
+    monkeypatch.setattr("client.connection.api_client.time.sleep", delays_s.append)
+    responses = iter((_refuse(503, "7"), b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1"))
+    scripted_daemon.responses["/a"] = lambda handler: handler.wfile.write(next(responses))
+
+    assert (api.post("/a", int), delays_s) == (1, [7])
+
+
+@pytest.mark.parametrize(("status", "retry_after"), [(503, "600"), (503, "soon"), (429, "1")])
+def test_other_refusals_are_not_repeated(
+    api: ApiClient, scripted_daemon: ScriptedDaemon, status: int, retry_after: str
+) -> None:
+    scripted_daemon.responses["/a"] = send_and_close(_refuse(status, retry_after))
+
+    with pytest.raises(ErrorResponse):
+        api.post("/a", int)
+
+    assert scripted_daemon.requests == ["POST /a"]
+
+
 def test_requests_share_a_connection(
     api: ApiClient, scripted_daemon: ScriptedDaemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:

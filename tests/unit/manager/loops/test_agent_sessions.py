@@ -10,12 +10,16 @@ import pytest
 from msgspec.structs import replace
 
 from api.cluster_errors import NoSuchNode
+from api.errors import Overloaded
 from api.types.nodes import NodeDescription, NodeRole
-from manager.core.dispatcher.node_status import Registration
+from manager.core.dispatcher.node_status import Registration, is_lost
 from manager.core.dispatcher.session_info import SessionInfo
 from manager.core.objects.node import IssuanceState, ManagerMember, Node
 from manager.loops.agent_sessions import AgentSessions, NoSession
+from manager.overload.admission import AdmissionQueue, QueueLimits
+from manager.overload.core.findings import check_evictions
 from manager.ports.outcomes import NotLeader
+from process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until
 
@@ -382,3 +386,77 @@ async def test_stall_of_the_manager_marks_no_node_down() -> None:
         await harness.advance(2)
 
         assert "ready" == harness.state("w1")
+
+
+async def test_many_short_delays_of_the_manager_postpone_the_timeout() -> None:
+    async with session_harness() as harness:
+        await harness.sessions.register("w1", ARRIVAL)
+
+        await harness.advance(25, step_s=0.9)
+        assert harness.state("w1") == "ready"
+        await harness.advance(5, step_s=0.9)
+
+        await until(lambda: harness.state("w1") == "down")
+
+
+async def test_node_that_waits_for_its_turn_to_register_is_not_marked_down() -> None:
+    async with session_harness(workers=2) as harness:
+        limits = QueueLimits(max_active=1, max_waiting=1, max_wait_s=60)
+        queue = harness.sessions.load.registrations = AdmissionQueue("", limits, harness.clock)
+        async with queue:
+            waiting = asyncio.create_task(harness.sessions.admit("w1", ARRIVAL))
+            await until(lambda: queue.waiting_count == 1)
+            with pytest.raises(Overloaded):
+                await harness.sessions.admit("w2", ARRIVAL)
+
+            await harness.advance(30)
+            assert [*map(harness.state, ("m1", "w1", "w2"))] == ["down", "unknown", "unknown"]
+            await harness.advance(10)
+            await until(lambda: harness.state("w2") == "down")
+        await waiting
+
+        assert harness.state("w1") == "ready"
+
+
+async def test_many_lost_nodes_are_marked_down_gradually_also_by_a_new_leader() -> None:
+    def count_down(harness: SessionHarness) -> int:
+        return sum(node.status.State == "down" for node in harness.cluster.store.view().nodes)
+
+    async with small_cluster(workers=29) as cluster:
+        for expected in (10, 20):
+            harness = SessionHarness(cluster)
+            leading = asyncio.create_task(harness.sessions.run())
+            await until(
+                lambda: not any(n.status.State == "ready" for n in cluster.store.view().nodes)
+            )
+            while count_down(harness) <= expected - 10:
+                await harness.advance(0.5)
+            await until(lambda: sum(map(is_lost, cluster.store.view().nodes)) == 30 - expected)  # noqa: B023
+            assert count_down(harness) == expected
+            if expected == 10:
+                await cancel(leading)
+        (finding,) = check_evictions(cluster.store.view())
+        assert finding.Message.endswith("and 7 more")
+
+        returning = next(filter(is_lost, cluster.store.view().nodes)).id
+        session = await harness.sessions.register(returning, ARRIVAL)
+        while count_down(harness) < 29:
+            await harness.advance(0.5)
+            harness.sessions.heartbeat(returning, session)
+
+        assert harness.state(returning) == "ready"
+        await cancel(leading)
+
+
+async def test_agents_learn_the_reconnect_window_when_the_cluster_has_grown() -> None:
+    async with session_harness() as harness:
+        watcher = SessionWatcher(
+            harness.sessions, "w1", await harness.sessions.register("w1", ARRIVAL)
+        )
+        assert (await watcher.wait_message(1)).cluster.reconnect_window_s == 0
+
+        await harness.cluster.store.update(
+            lambda tx: [tx.nodes.create(Node(id=f"n{number}")) for number in range(126)]
+        )
+
+        assert (await watcher.wait_message(2)).cluster.reconnect_window_s == 0.32

@@ -1,0 +1,35 @@
+"""Hold processes to a fraction of a core, with a cgroup of version 1 or 2."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+_ROOT = Path("/sys/fs/cgroup")
+_PERIOD_US = 100_000
+
+
+@contextmanager
+def limit_cpu(pid: int, cores: float) -> Iterator[None]:
+    """Limit a process's CPU time while the block runs."""
+    is_v2 = (_ROOT / "cgroup.controllers").exists()
+    parent = _ROOT if is_v2 else _ROOT / "cpu"
+    cgroup = parent / f"skep-limit-{os.getpid()}-{pid}"
+    quota_us = round(cores * _PERIOD_US)
+    cgroup.mkdir()
+    try:
+        if is_v2:
+            (parent / "cgroup.subtree_control").write_text("+cpu")
+            (cgroup / "cpu.max").write_text(f"{quota_us} {_PERIOD_US}")
+        else:
+            (cgroup / "cpu.cfs_period_us").write_text(str(_PERIOD_US))
+            (cgroup / "cpu.cfs_quota_us").write_text(str(quota_us))
+        (cgroup / "cgroup.procs").write_text(str(pid))
+        yield
+    finally:
+        for member in (cgroup / "cgroup.procs").read_text().split():
+            with suppress(ProcessLookupError):
+                (parent / "cgroup.procs").write_text(member)
+        cgroup.rmdir()

@@ -1,0 +1,27 @@
+"""The lanes of HTTP requests."""
+
+import pytest
+
+from api.access.table import OPERATIONS, find_operation
+from manager.overload.core.lanes import _LANES, Lane, choose_lane
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "lane"),
+    [
+        ("GET", "/cluster/overview", Lane.STATUS),
+        ("GET", "/metrics", Lane.STATUS),
+        ("DELETE", "/services/web", Lane.RELIEF),
+        ("POST", "/cluster/access/login", Lane.PUBLIC),
+        ("GET", "/services/web/logs", Lane.STREAM),
+        ("POST", "/services/create", Lane.ORDINARY),
+    ],
+)
+def test_operation_has_its_lane(method: str, path: str, lane: Lane) -> None:
+    operation, _ = find_operation(method, path)
+
+    assert choose_lane(operation) is lane
+
+
+def test_lanes_name_existing_operations() -> None:
+    assert _LANES.keys() <= {operation.name for operation in OPERATIONS}

@@ -1,0 +1,49 @@
+"""The limit of HTTP requests in flight, at a follower and at the leader."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+
+import pytest
+
+from manager.ports.leadership import ApiRequest
+from manager.routes.app import ManagerHttpApi
+from manager.routes.local_call import serve_forwarded, serve_local
+from tests.fakes.leadership import FakeLeader, FakeLeadership
+from tests.fakes.manager_app import ManagerApp
+from tests.fakes.small_cluster import small_cluster, until
+
+LEADER = "10.0.0.1:2377"
+
+
+def _create_secret(name: str) -> ApiRequest:
+    body = b'{"Name": "%b", "Data": "eA=="}' % name.encode()
+    headers = ((b"content-type", b"application/json"),)
+    return ApiRequest("POST", "/secrets/create", b"", headers, body)
+
+
+@pytest.mark.parametrize("is_through_follower", [False, True])
+async def test_full_lane_refuses_with_retry_after_and_leaves_other_lanes_open(
+    monkeypatch: pytest.MonkeyPatch, is_through_follower: bool
+) -> None:
+    monkeypatch.setattr("manager.overload.middleware.MAX_REQUESTS", 1)
+    async with small_cluster() as cluster:
+        leader = ManagerApp(cluster)
+        follower = ManagerHttpApi(
+            FakeLeadership(is_leader=False, leader_address=LEADER),
+            FakeLeader({LEADER: partial(serve_forwarded, leader.app)}),
+            cluster.store,
+        )
+        cluster.log.hold()
+        first = asyncio.create_task(serve_local(leader.app, _create_secret("first")))
+        await until(cluster.log.arrived.is_set)
+
+        app = follower if is_through_follower else leader.app
+        refusal = await serve_local(app, _create_secret("second"))
+
+        assert (refusal.status, dict(refusal.headers)[b"retry-after"]) == (503, b"1")
+        assert (await leader.get("/nodes/m1"))["ID"] == "m1"
+        cluster.log.release()
+        assert (await first).status == 201
+        assert [secret["Spec"]["Name"] for secret in await leader.get("/secrets")] == ["first"]
