@@ -40,6 +40,7 @@ from manager.identity.rpc import IdentityService
 from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
+from manager.overload.heartbeat_repeater import HeartbeatRepeater
 from manager.overload.monitor import LoadMonitor
 from manager.ports.issuer import Issuer
 from manager.routes import cluster, networks, nodes, services, swarm, tasks
@@ -232,7 +233,10 @@ def _wire(
         local_member=raft_log.local_member,
         log=storage,
         stored=raft_log.stored,
-        transport=GrpcRaftTransport(raft_log.stored.raft_id, options.advertise, open_channel),
+        transport=HeartbeatRepeater(
+            partial(GrpcRaftTransport, raft_log.stored.raft_id, options.advertise, open_channel),
+            lambda: consensus.leader_id,
+        ),
         machine=store,
         clock=clock,
         random_below=random.SystemRandom().randrange,

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error, is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from api.access.principal import Principal
-from api.errors import Forbidden, NoSuchNetwork, SkepError
+from api.errors import Forbidden, NoSuchNetwork, Overloaded, SkepError
 from api.filters import Filters, passes_label_filters
 from api.http.principals import build_principal_headers
 from api.labels import check_network_labels
@@ -265,6 +265,8 @@ async def _call_manager(
     response = await fetch(env.manager, ManagerRequest(method.encode(), target, headers, body))
     if method != "GET" and env.on_forwarded is not None:
         env.on_forwarded()
+    if response.status == Overloaded.http and (delay := dict(response.headers).get(b"retry-after")):
+        raise Overloaded("too many requests", int(delay))
     if response.status >= _FIRST_ERROR_STATUS:
         raise ManagerHttpError(response.status, _parse_error_message(response.body))
     return (

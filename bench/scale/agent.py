@@ -20,7 +20,7 @@ from agent.adapters.dispatcher_client import GrpcDispatchers
 from agent.core.peers import ManagerPeers
 from agent.ports.dispatcher import DispatcherClient, SessionClosed, SessionMessage, SessionRequest
 from agent.swarm.session import ManagerSession, SessionEnv
-from api.errors import SkepError
+from api.errors import Overloaded, SkepError
 from api.types.gateway import GatewayReport
 from api.types.nodes import EngineDescription, NodeDescription, Platform
 from api.types.resources import ResourceObject
@@ -111,9 +111,8 @@ class SimulatedAgent:
         await ManagerSession(env, self._peers).run()
 
     def _open_channel(self, address: str, _credentials: Credentials) -> Channel:
-        self._channel = Channel(address, self._tls_context, MANAGER_NAME, PING_INTERVAL_S)
-        self._dispatcher = DispatcherStub(self._channel)
-        return self._channel
+        self._newest_channel = Channel(address, self._tls_context, MANAGER_NAME, PING_INTERVAL_S)
+        return self._newest_channel
 
     async def _build_request(self, previous_session_id: str) -> SessionRequest:
         description = NodeDescription(
@@ -139,6 +138,9 @@ class SimulatedAgent:
         self, client: DispatcherClient, session_id: str
     ) -> list[Coroutine[Any, Any, None]]:
         self._sampled_s = time.monotonic()  # a real agent takes its baseline now
+        # During the session, the agent may open other channels to ask for the leader.
+        self._channel = self._newest_channel
+        self._dispatcher = DispatcherStub(self._channel)
         return [
             self._watch_assignments(session_id),
             self._report_statuses(session_id),
@@ -196,8 +198,12 @@ class SimulatedAgent:
                 status = request.updates.add(task_id=task_id).status
                 status.version = 1
                 status.msgpack = _encode_running(task_id) if should_run else _STOPPED
-            await self._dispatcher.UpdateTaskStatus(request)
-            self._record_reports(reports)
+            try:
+                await self._dispatcher.UpdateTaskStatus(request)
+            except Overloaded as error:
+                await asyncio.sleep(error.retry_after_s + random.random())
+            else:
+                self._record_reports(reports)
 
     def _record_reports(self, reports: dict[str, bool]) -> None:
         counts = self._shared.counts

@@ -7,11 +7,15 @@ import heapq
 import itertools
 from collections.abc import Callable, Iterable
 
+from api.errors import Overloaded
 from api.swarm_errors import NoLeader
 from manager.core.raft.errors import ProposalDropped
 from manager.core.raft.ready import ReadState
 
 _Waiter = asyncio.Future[None]
+
+# How many timeouts a reader waits for while there is a leader, which is then only slow.
+_MAX_TIMEOUTS = 7
 
 
 class ReadBarriers:
@@ -29,6 +33,7 @@ class ReadBarriers:
         prefix: bytes,
         retry_s: float,
         timeout_s: float,
+        has_leader: Callable[[], bool] = lambda: False,
     ) -> None:
         """Create the barriers.
 
@@ -36,6 +41,7 @@ class ReadBarriers:
         prefix:  distinguishes this process's requests from those of an earlier process, whose
                  responses may still arrive.
         """
+        self._has_leader = has_leader
         self._prefix = prefix
         self._request_read_index = request_read_index
         self._retry_s = retry_s
@@ -49,7 +55,10 @@ class ReadBarriers:
         self._applied_index = 0
 
     async def wait(self, now_s: float) -> None:
-        """Return when everything committed before the call is applied here. Errors: NoLeader."""
+        """Return when everything committed before the call is applied here.
+
+        Errors:  NoLeader; Overloaded if there is a leader, and it or this member is too slow.
+        """
         waiter: _Waiter = asyncio.get_running_loop().create_future()
         self._queued.append(waiter)
         if not self._in_flight:
@@ -57,10 +66,14 @@ class ReadBarriers:
         if waiter.done():
             return
         try:
-            async with asyncio.timeout(self._timeout_s):
-                await waiter
-        except TimeoutError as error:
-            raise NoLeader from error
+            for _ in range(_MAX_TIMEOUTS):
+                if (await asyncio.wait((waiter,), timeout=self._timeout_s))[0]:
+                    return
+                if not self._has_leader():
+                    raise NoLeader
+            raise Overloaded("a read was not confirmed in time", retry_after_s=5)
+        finally:
+            waiter.cancel()
 
     async def wait_applied(self, index: int) -> None:
         """Return when an entry that is known to be committed is applied here."""

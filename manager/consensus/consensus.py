@@ -23,7 +23,7 @@ from manager.consensus.status import ConsensusStatus
 from manager.consensus.writer import LogWriter
 from manager.core.raft.config import MemberConfig
 from manager.core.raft.errors import ProposalDropped
-from manager.core.raft.messages import HardState, Message, MessageKind, Snapshot, SnapshotMeta
+from manager.core.raft.messages import NONE, HardState, Message, MessageKind, Snapshot, SnapshotMeta
 from manager.core.raft.raft import Raft
 from manager.core.raft.ready import Ready
 from manager.core.raft.status import RaftRole
@@ -93,6 +93,7 @@ class Consensus:
             prefix=random_below(_READ_PREFIX_RANGE).to_bytes(8, "big"),
             retry_s=self._settings.read_retry_s,
             timeout_s=self._settings.read_timeout_s,
+            has_leader=lambda: self.leader_id != NONE,
         )
 
     def _create_applier(self) -> Applier:
@@ -205,7 +206,7 @@ class Consensus:
     async def read_barrier(self) -> None:
         """Return when everything committed before the call is applied here.
 
-        Errors:  NoLeader, after `read_timeout_s`.
+        Errors:  NoLeader, after `read_timeout_s`; Overloaded, much later, if there is a leader.
         """
         # Only a ready leader knows of every entry that earlier terms have committed.
         if not (self._leadership.state.is_ready_leader and self._raft.is_current_alone()):

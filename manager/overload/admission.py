@@ -55,14 +55,22 @@ class AdmissionQueue:
         self.refusal_count += 1
         return Overloaded(f"too many {self.name}", self._hints.reserve_turn_s(self._clock.now_s()))
 
-    async def __aenter__(self) -> None:
+    async def enter(self) -> None:
+        """Wait for the caller's turn. The caller must `leave` afterwards. Errors: Overloaded."""
         if self._arrivals_s or self._slots.locked() or self._time_slice.is_over():
             await self._wait_in_queue()
         else:
             await self._slots.acquire()
 
-    async def __aexit__(self, *_: object) -> None:
+    def leave(self) -> None:
+        """Make room for the next caller."""
         self._slots.release()
+
+    async def __aenter__(self) -> None:
+        await self.enter()
+
+    async def __aexit__(self, *_: object) -> None:
+        self.leave()
 
     async def _wait_in_queue(self) -> None:
         if self.waiting_count >= self._limits.max_waiting:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import ExitStack
 from typing import Final
 
-from starlette.types import ASGIApp, Receive, Scope, Send
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from api.access.table import find_operation
+from manager.overload.admission import AdmissionQueue
 from manager.overload.core.lanes import Lane, choose_lane
 from manager.overload.monitor import MAX_REQUESTS, LoadMonitor
 
-_QUEUE_KEY: Final = "admission_queue"
+_LANE_KEY: Final = "lane"
+_SLOW_READER_S: Final = 2.0
 
 
 class RequestLimit:
@@ -28,9 +32,9 @@ class RequestLimit:
         """Serve one request. Errors: Overloaded."""
         match = find_operation(scope["method"], scope["path"])
         lane = choose_lane(None if match is None else match[0])
-        scope["state"][_QUEUE_KEY] = queue = self._queues[lane]
+        scope["state"][_LANE_KEY] = lane
         if self._in_flight[lane] >= MAX_REQUESTS:
-            raise queue.refuse()
+            raise self._queues[lane].refuse()
         self._in_flight[lane] += 1
         try:
             await self._app(scope, receive, send)
@@ -44,11 +48,36 @@ class RequestPacer:
     It runs after the leader proxy, whose read barrier releases many requests at once.
     """
 
-    def __init__(self, app: ASGIApp) -> None:
+    def __init__(self, app: ASGIApp, load: LoadMonitor) -> None:
         self._app = app
+        self._queues = load.requests
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. Errors: Overloaded."""
-        async with scope["state"][_QUEUE_KEY]:
-            pass  # a route that waits for a registry or a slow client must not hold up the queue
-        await self._app(scope, receive, send)
+        lane = scope["state"][_LANE_KEY]
+        queue = self._queues[lane]
+        await queue.enter()
+        if lane is Lane.LIST:
+            await self._serve_list(queue, scope, receive, send)
+        else:
+            queue.leave()  # a route may wait for a registry, and must not hold up the queue
+            await self._app(scope, receive, send)
+
+    async def _serve_list(
+        self, queue: AdmissionQueue, scope: Scope, receive: Receive, send: Send
+    ) -> None:
+        """Keep the place until the list ends, or until its client stops reading.
+
+        A long list takes a time slice in every iteration of the loop, so only a few may run.
+        """
+        with ExitStack() as place:
+            place.callback(queue.leave)
+
+            async def send_or_leave(message: Message) -> None:
+                timer = asyncio.get_running_loop().call_later(_SLOW_READER_S, place.close)
+                try:
+                    await send(message)
+                finally:
+                    timer.cancel()
+
+            await self._app(scope, receive, send_or_leave)

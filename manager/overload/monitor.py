@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final
 
 import structlog
@@ -20,6 +21,7 @@ MAX_REQUESTS: Final = 1000
 # Each wait ends before its caller gives up: a follower waits 30 s for the leader's response, and
 # an agent of release 0.2 waits 5 s for a session and 10 s for the response to a report.
 _REQUEST_LIMITS: Final = QueueLimits(max_active=64, max_waiting=MAX_REQUESTS, max_wait_s=15)
+_LIST_LIMITS: Final = replace(_REQUEST_LIMITS, max_active=4)
 _REGISTRATION_LIMITS: Final = QueueLimits(max_active=64, max_waiting=1000, max_wait_s=3)
 _REPORT_LIMITS: Final = QueueLimits(max_active=256, max_waiting=10_000, max_wait_s=8)
 _SAMPLE_INTERVAL_S: Final = 0.5
@@ -33,7 +35,12 @@ class LoadMonitor:
         self.meter = LagMeter()
         self.registrations = AdmissionQueue("registrations", _REGISTRATION_LIMITS, clock)
         self.task_reports = AdmissionQueue("task reports", _REPORT_LIMITS, clock)
-        self.requests = {lane: AdmissionQueue(lane, _REQUEST_LIMITS, clock) for lane in Lane}
+        self.requests = {
+            lane: AdmissionQueue(
+                lane, _LIST_LIMITS if lane is Lane.LIST else _REQUEST_LIMITS, clock
+            )
+            for lane in Lane
+        }
         self._queues = (self.registrations, self.task_reports, *self.requests.values())
 
     async def run(self) -> None:

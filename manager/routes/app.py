@@ -30,12 +30,13 @@ class ManagerHttpApi(FastApiApp):
         super().__init__(access)
         self.state.login_failures = FailureLimiter()
         self._store = store
-        self.add_forwarder(RequestPacer)
+        monitor = load or LoadMonitor(SystemClock())
+        self.add_forwarder(lambda app: RequestPacer(app, monitor))
         self.add_forwarder(
             lambda app: LeaderProxy(app, leadership, leader, self._has_rollout_history)
         )
         self.add_forwarder(lambda app: FeatureGate(app, store, leadership))
-        self.add_forwarder(lambda app: RequestLimit(app, load or LoadMonitor(SystemClock())))
+        self.add_forwarder(lambda app: RequestLimit(app, monitor))
 
     def _has_rollout_history(self) -> bool:
         """Return whether all managers are new enough to store the history of rollouts."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final
 
-from api.access.operation import Operation, Reach, Transfer
+from api.access.operation import Operation, Reach, Server, Transfer
 
 
 class Lane(StrEnum):
@@ -17,6 +17,8 @@ class Lane(StrEnum):
     """Takes load away, or is the read that such a command starts with."""
     PUBLIC = "logins"
     """Needs no login, so anyone can send it."""
+    LIST = "lists"
+    """Costs as much as there are objects."""
     STREAM = "streams"
     ORDINARY = "requests"
 
@@ -41,4 +43,7 @@ def choose_lane(operation: Operation | None) -> Lane:
         return lane
     if operation.transfer is not Transfer.BUFFERED:
         return Lane.STREAM
-    return Lane.PUBLIC if operation.reach is Reach.PUBLIC else Lane.ORDINARY
+    if operation.reach is Reach.PUBLIC:
+        return Lane.PUBLIC
+    is_local_list = operation.action == "list" and Server.MANAGER in operation.server
+    return Lane.LIST if is_local_list else Lane.ORDINARY

@@ -44,13 +44,13 @@ class ManagerResponse:
 
 
 class _UnixConnection(http.client.HTTPConnection):
-    def __init__(self, path: Path) -> None:
-        super().__init__("manager", timeout=_REQUEST_TIMEOUT_S)
+    def __init__(self, path: Path, timeout_s: float = _REQUEST_TIMEOUT_S) -> None:
+        super().__init__("manager", timeout=timeout_s)
         self._path = path
 
     def connect(self) -> None:
         self.sock = socket.socket(socket.AF_UNIX)
-        self.sock.settimeout(_REQUEST_TIMEOUT_S)
+        self.sock.settimeout(self.timeout)
         self.sock.connect(str(self._path))
 
 
@@ -113,10 +113,16 @@ class ManagerProcess:
         return startup
 
     def request(
-        self, method: str, target: str, content: Any = None, *, principal: Principal = SYSTEM
+        self,
+        method: str,
+        target: str,
+        content: Any = None,
+        *,
+        principal: Principal = SYSTEM,
+        timeout_s: float = _REQUEST_TIMEOUT_S,
     ) -> ManagerResponse:
         """Send one request, with `content` as its JSON body unless it is None."""
-        connection = _UnixConnection(self.socket)
+        connection = _UnixConnection(self.socket, timeout_s)
         try:
             headers = {} if content is None else {"Content-Type": "application/json"}
             if principal is not SYSTEM:  # as a daemon reports its client

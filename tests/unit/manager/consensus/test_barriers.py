@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 
+from api.errors import Overloaded
 from api.swarm_errors import NoLeader
 from manager.consensus.barriers import ReadBarriers
 from manager.core.raft.errors import ProposalDropped
@@ -118,3 +119,12 @@ async def test_cancelled_reader_does_not_block_others(leader: ReadIndexStub) -> 
 
     leader.respond(0)
     await second
+
+
+async def test_reader_of_a_slow_leader_is_told_of_overload_and_not_of_a_missing_leader() -> None:
+    barriers = ReadBarriers(
+        lambda _: None, prefix=b"p", retry_s=1, timeout_s=0.001, has_leader=lambda: True
+    )
+
+    with pytest.raises(Overloaded):
+        await barriers.wait(0)

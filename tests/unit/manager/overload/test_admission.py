@@ -39,7 +39,7 @@ async def test_caller_past_the_limit_is_refused_and_the_others_are_served_in_ord
 
 async def test_caller_that_waits_too_long_is_refused() -> None:
     queue = _queue(max_wait_s=0.05)
-    await queue.__aenter__()
+    await queue.enter()
 
     with pytest.raises(Overloaded):
         await _pass(queue, [], "late")

@@ -20,6 +20,8 @@ APPEND = Message(kind=MessageKind.APPEND, sender=1, to=2, term=7)
 
 
 class RecordingTransport:
+    """Records messages in a queue that any thread can read."""
+
     def __init__(self) -> None:
         self.sent: queue.SimpleQueue[Message] = queue.SimpleQueue()
         self.addresses: Mapping[int, str] = {}

@@ -6,10 +6,15 @@ import asyncio
 from functools import partial
 
 import pytest
+from starlette.types import Message, Receive, Scope, Send
 
+from manager.overload.middleware import RequestLimit, RequestPacer
+from manager.overload.monitor import LoadMonitor
 from manager.ports.leadership import ApiRequest
 from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_forwarded, serve_local
+from process.tasks import cancel
+from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.manager_app import ManagerApp
 from tests.fakes.small_cluster import small_cluster, until
@@ -47,3 +52,26 @@ async def test_full_lane_refuses_with_retry_after_and_leaves_other_lanes_open(
         cluster.log.release()
         assert (await first).status == 201
         assert [secret["Spec"]["Name"] for secret in await leader.get("/secrets")] == ["first"]
+
+
+async def test_clients_that_stop_reading_do_not_hold_up_other_lists(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("manager.overload.middleware._SLOW_READER_S", 0.01)
+    blocked: list[Message] = []
+
+    async def route(_scope: Scope, _receive: Receive, send: Send) -> None:
+        await send({"type": "http.response.body"})
+
+    async def never_read(message: Message) -> None:
+        blocked.append(message)
+        await asyncio.Event().wait()
+
+    load = LoadMonitor(FakeClock())
+    app = RequestLimit(RequestPacer(route, load), load)
+    scope = {"method": "GET", "path": "/tasks", "state": {}}
+    lists = [asyncio.create_task(app(scope, None, never_read)) for _ in range(20)]
+
+    await until(lambda: len(blocked) == 20)
+
+    await cancel(*lists)

@@ -14,6 +14,7 @@ from manager.overload.core.lanes import _LANES, Lane, choose_lane
         ("DELETE", "/services/web", Lane.RELIEF),
         ("POST", "/cluster/access/login", Lane.PUBLIC),
         ("GET", "/services/web/logs", Lane.STREAM),
+        ("GET", "/tasks", Lane.LIST),
         ("POST", "/services/create", Lane.ORDINARY),
     ],
 )
