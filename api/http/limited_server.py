@@ -41,9 +41,7 @@ class LimitedServer(ApiServer):
 
     async def abort(self) -> None:
         """Stop accepting, and end all connections at once."""
-        for server in self._servers:
-            server.close()
-        await asyncio.sleep(0)  # a connection that was just accepted gets its transport
+        await self._stop_accepting()
         for connection in self._connections:
             if connection.transport is not None:
                 connection.transport.abort()

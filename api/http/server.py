@@ -13,6 +13,7 @@ from starlette.types import ASGIApp
 from uvicorn.config import Config
 from uvicorn.server import ServerState
 
+from api.http.acceptor import Acceptor
 from api.http.listeners import Listener
 from api.http.principals import BEHIND_DAEMON_KEY
 from api.http.protocol import HijackProtocol
@@ -23,7 +24,6 @@ from api.http.unknown_clients import ON_AUTHENTICATED_KEY, UnknownClients
 
 # Long, because closing an idle connection races with the client's reuse of it and fails a request.
 KEEP_ALIVE_S = 3600
-BACKLOG = 1024
 
 
 class ApiServer:
@@ -50,7 +50,7 @@ class ApiServer:
         self.tls = next(filter(None, (listener.tls for listener in listeners)), None)
         """The TLS settings that the ports share; None without a TLS port."""
         self._unknown_clients = UnknownClients()
-        self._servers: list[asyncio.Server] = []
+        self._acceptors: list[Acceptor] = []
         self._state = ServerState()
         self._state.default_headers = headers
         self._config = Config(
@@ -72,7 +72,6 @@ class ApiServer:
         """Start accepting connections on every listener. TLS ports also trust the users' CA."""
         if self.tls is not None:
             self.tls.start(get_authority)
-        loop = asyncio.get_running_loop()
         for listener in self._listeners:
             is_unix = listener.socket.family == socket.AF_UNIX
             factory = (
@@ -80,8 +79,7 @@ class ApiServer:
                 if is_unix
                 else partial(self._create_protocol, listener.tls)
             )
-            server = await loop.create_server(factory, sock=listener.socket, backlog=BACKLOG)
-            self._servers.append(server)
+            self._acceptors.append(Acceptor(listener.socket, factory))
 
     async def stop(self, grace_s: float = 5.0) -> None:
         """Stop accepting, let requests finish within `grace_s`, then cancel them.
@@ -91,8 +89,7 @@ class ApiServer:
         """
         for listener in self._listeners:
             listener.unlink()
-        for server in self._servers:
-            server.close()
+        await self._stop_accepting()
         for connection in list(self._state.connections):
             connection.shutdown()
         if tasks := list(self._state.tasks):
@@ -105,6 +102,10 @@ class ApiServer:
             connection.transport.close()
         if self.tls is not None:
             await self.tls.stop()
+
+    async def _stop_accepting(self) -> None:
+        for acceptor in self._acceptors:
+            await acceptor.close()
 
     def _create_unix_protocol(self) -> asyncio.Protocol:
         if self._shortcut is None:

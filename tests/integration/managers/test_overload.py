@@ -48,6 +48,10 @@ def count_states(manager: ManagerProcess) -> Counter[str]:
     return Counter(node["Status"]["State"] for node in nodes)
 
 
+def get_metrics(manager: ManagerProcess) -> bytes:
+    return manager.request("GET", "/metrics", timeout_s=TIMEOUT_S).body
+
+
 def list_reasons(manager: ManagerProcess) -> set[str]:
     return {finding["Reason"] for finding in manager.get("/cluster/overview")["Problems"]}
 
@@ -76,7 +80,7 @@ def test_throttled_leader_slows_down_and_breaks_nothing(three: list[ManagerProce
             with flood(leader) as refusals:
                 wait_until(lambda: "overloaded" in list_reasons(follower), TIMEOUT_S)
                 assert follower.request("DELETE", "/services/unwanted").status == 200
-                assert b"skep_manager_overloaded 1" in leader.request("GET", "/metrics").body
+                assert b"skep_manager_overloaded 1" in get_metrics(leader)
                 wait_until(lambda: refusals, TIMEOUT_S)
             fleet.wait_until(lambda counts: counts.tasks_started >= TASKS, TIMEOUT_S)
 
@@ -91,7 +95,3 @@ def test_throttled_leader_slows_down_and_breaks_nothing(three: list[ManagerProce
             with flood(leader):
                 wait_until(lambda: b'length{queue="lists"} 0' not in get_metrics(leader), TIMEOUT_S)
                 assert leader.stop() == 0
-
-
-def get_metrics(manager: ManagerProcess) -> bytes:
-    return manager.request("GET", "/metrics").body
