@@ -310,12 +310,13 @@ async def _measure_changes(report: Report, cluster: Cluster, ids: Sequence[str])
 
 
 async def _measure_snapshot(report: Report, cluster: Cluster) -> None:
+    async def encode_in_steps() -> None:
+        for _ in cluster.store.snapshot():
+            await asyncio.sleep(0)
+
     start = time.perf_counter()
-    snapshotting = asyncio.to_thread(lambda: b"".join(cluster.store.snapshot()))
-    stall_s = await _longest_stall_s(snapshotting)
-    report.add(
-        "snapshot in a thread", (time.perf_counter() - start) * 1e3, "ms", 5_000, least=False
-    )
+    stall_s = await _longest_stall_s(encode_in_steps())
+    report.add("snapshot", (time.perf_counter() - start) * 1e3, "ms", 5_000, least=False)
     report.add("longest stall meanwhile", stall_s * 1e3, "ms", 100, least=False)
     data = b"".join(cluster.store.snapshot())
     report.add("its size", len(data) / 1e6, "MB", 50, least=False)

@@ -31,6 +31,7 @@ from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
 from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult
+from manager.startup.gc_tuning import collect_after_terms
 from manager.startup.join import join_cluster
 from manager.startup.options import ManagerOptions
 from manager.startup.state_directory import StateDirectory
@@ -116,6 +117,7 @@ class ManagerComponents:
                     group.create_task(self._keep_unlock_file()),
                     group.create_task(watch_raft_config(self.store, self.consensus)),
                     group.create_task(run_leader_loops(self.status, self.start_term, self.clock)),
+                    group.create_task(collect_after_terms(self.status, self.clock)),
                     group.create_task(self._exit_when_removed()),
                 ]
                 # gRPC serves before the join: the leader sends the log to a new member over it.

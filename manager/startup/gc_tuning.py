@@ -11,8 +11,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from typing import TYPE_CHECKING, Final
 
+from process.tasks import wait_first
+
 if TYPE_CHECKING:
+    from manager.leader.run_loops import LeadershipTerms
     from manager.store.replicated_store import ReplicatedStore
+    from process.clock import Clock
 
 # Net allocations between collections of the youngest generation. Few objects are in reference
 # cycles, and Python's default of 700 costs a tenth of the manager's CPU time under load.
@@ -23,6 +27,7 @@ objects that are alive at that moment, so it should not happen too often."""
 BULK_CHANGES: Final = 200
 """The result of a command with this many changes is frozen at once, without a scan. Scanning the
 nodes that it replaces in large persistent maps would add a fifth to its cost."""
+COLLECT_DELAY_S: Final = 10.0
 
 
 @contextmanager
@@ -50,3 +55,18 @@ def tuned_gc(store: ReplicatedStore) -> Iterator[None]:
     finally:
         store.around_apply = nullcontext
         gc.set_threshold(*thresholds)
+
+
+async def collect_after_terms(terms: LeadershipTerms, clock: Clock) -> None:
+    """Collect frozen garbage some time after each loss of leadership, until cancelled.
+
+    A term's loops and sessions have cycles, and caches as large as the cluster. The collection
+    scans the whole state, so only a follower runs it, once the election is over.
+    """
+    while True:
+        await terms.wait_deposed(await terms.wait_elected())
+        new_term: int | None = await wait_first(terms.wait_elected(), clock.sleep(COLLECT_DELAY_S))
+        if new_term is None:
+            gc.unfreeze()
+            gc.collect()
+            gc.freeze()

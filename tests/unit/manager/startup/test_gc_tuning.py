@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import gc
 
 import pytest
@@ -9,7 +10,10 @@ import pytest
 from manager.core.store.transaction import Transaction
 from manager.startup import gc_tuning
 from manager.store.replicated_store import ReplicatedStore
+from tests.fakes.clock import FakeClock
+from tests.fakes.small_cluster import until
 from tests.unit.manager.core.store.builders import NOW_NS, encode_entry, node
+from tests.unit.manager.leader.test_run_loops import FakeTerms
 
 
 @pytest.mark.parametrize(("bulk_changes", "expected"), [(2, [3, 6]), (1, [1, 2, 3, 4, 5, 6])])
@@ -29,3 +33,24 @@ def test_survivors_are_frozen_after_many_changes_or_a_bulk_command(
             store.apply(index, encode_entry(store.view().state, create_node))
 
     assert frozen_at == expected
+
+
+async def test_only_a_follower_collects_the_garbage_of_its_term(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    terms, clock, collected_in = FakeTerms(), FakeClock(), []
+    monkeypatch.setattr(gc, "unfreeze", lambda: collected_in.append(terms.term))
+    monkeypatch.setattr(gc, "collect", lambda: 0)
+    monkeypatch.setattr(gc, "freeze", lambda: None)
+    running = asyncio.create_task(gc_tuning.collect_after_terms(terms, clock))
+
+    for term, is_leader in ((1, True), (2, False), (3, True), (4, False)):
+        terms.set_term(term, is_leader=is_leader)
+        for _ in range(20):
+            await asyncio.sleep(0)
+        clock.advance(gc_tuning.COLLECT_DELAY_S * 0.6)
+    clock.advance(gc_tuning.COLLECT_DELAY_S)
+    await until(lambda: bool(collected_in))
+    running.cancel()
+
+    assert collected_in == [4]
