@@ -318,6 +318,8 @@ class ClientCall(Call):
         connection = channel.get_connection()
         if connection is None and not self._is_done:
             connection, remaining_s = await self._connect()
+            if self.id:  # the reader and the writer waited together
+                return
         if connection is not None and not connection.http2.may_open_stream():
             self._finish(NotConnected(channel.address, "too many calls are in progress"))
         if self._failure is not None:

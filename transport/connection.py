@@ -7,6 +7,7 @@ holds none. The TLS transports of asyncio and uvloop keep 256 KiB for each conne
 from __future__ import annotations
 
 import asyncio
+import os
 import ssl
 import time
 from abc import ABC, abstractmethod
@@ -171,6 +172,8 @@ class Connection(ABC, Generic[CallT]):
 
     def on_violation(self, error: Http2Error) -> None:
         """Tell the peer which rule it broke, and close the connection."""
+        for call in self.http2.take_changed():
+            call.on_change()
         self.http2.go_away(error.code, str(error))
         self.flush()
         self.close(str(error))
@@ -210,4 +213,6 @@ def describe_os_error(error: OSError) -> str:
         return f"the peer's certificate is invalid: {error.verify_message}"
     if isinstance(error, ssl.SSLError):
         return f"TLS failed: {getattr(error, 'reason', None) or 'the connection was closed'}"
+    if error.errno is not None and error.errno > 0:  # a resolver's errors are negative
+        return os.strerror(error.errno)
     return error.strerror or str(error)

@@ -9,13 +9,13 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
 
 import structlog
 from google.protobuf.message import DecodeError
 
-from api.errors import Expired, Internal, InvalidArgument, SkepError, Unsupported
+from api.errors import Expired, Internal, InvalidArgument, SkepError, Unavailable, Unsupported
 from process.notifier import Notifier
 from transport.call import Call
 from transport.connection import Connection
@@ -196,19 +196,21 @@ class ServerCall(Call):
         self._cancel()
 
     async def _run(self) -> None:
-        error: SkepError | None = Internal("the handler was cancelled")
         try:
             await self._run_handler()
-            error = None
-        except SkepError as refusal:
-            self._finish(refusal)
+        except SkepError as error:
+            self._finish(error)
         except DecodeError:
             self._finish(InvalidArgument(f"a request of {self.path} is malformed"))
+        except asyncio.CancelledError:
+            self._finish(Unavailable("the manager cancelled the call; try again"))
+            raise
         except Exception:
             log.exception("rpc.failed", method=self.path)
             self._finish(Internal(f"{self.path} failed; see the manager's log"))
+        else:
+            self._finish(None)
         finally:
-            self._finish(error)
             self._task = None
 
     async def _run_handler(self) -> None:
@@ -217,16 +219,18 @@ class ServerCall(Call):
             raise Unsupported(f"the manager has no method {self.path[:100]!r}")
         self._method, handler = entry
         server.authorize(self)
-        if (timeout_s := parse_timeout(self.headers or {})) is not None:
-            self._timer = self.connection.loop.call_later(timeout_s, self._expire)
+        if self.headers and (timeout := self.headers.get("grpc-timeout")):
+            self._timer = self.connection.loop.call_later(parse_timeout(timeout), self._expire)
         result = handler(self if self._method.has_request_stream else await self._read(), self)
         if not self._method.has_response_stream:
             await self._send(await result)
             return
-        async with aclosing(result):
+        try:
             async for response in result:
                 await self._send(response)
                 del response  # the stream may now be idle for days
+        finally:
+            await result.aclose()
 
     async def _read(self) -> Any:
         """Return the request of a method that takes exactly one."""

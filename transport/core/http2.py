@@ -161,6 +161,10 @@ class Http2Connection(Generic[StreamT]):
             offset = start + size
             self._on_frame(size_and_kind & 0xFF, flags, stream_id & MAX_31_BITS, data[start:offset])
         self._partial_frame = data[offset:]
+        return self.take_changed()
+
+    def take_changed(self) -> Iterable[StreamT]:
+        """Return the streams that changed; after an error, `receive` has not returned them."""
         changed, self._changed = self._changed, {}
         return changed
 

@@ -43,10 +43,9 @@ def encode_request_headers(authority: str, path: str, timeout_s: float | None) -
     return encode_block(headers)
 
 
-def parse_timeout(headers: Headers) -> float | None:
-    """Return the seconds until a call's deadline; None without one. Errors: InvalidArgument."""
-    if (text := headers.get("grpc-timeout")) is None:
-        return None
+@lru_cache(256)
+def parse_timeout(text: str) -> float:
+    """Return the seconds in the header `grpc-timeout`. Errors: InvalidArgument."""
     if (match := _TIMEOUT.fullmatch(text)) is None:
         raise InvalidArgument("the header grpc-timeout must be at most eight digits and a unit")
     return int(match[1]) * _SECONDS_BY_UNIT[match[2]]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -37,19 +38,9 @@ from tests.fakes.small_cluster import SmallCluster, small_cluster
 DESCRIPTION = ApiValue(version=1, msgpack=msgspec.msgpack.encode(NodeDescription(Hostname="box")))
 
 
-class _Context:
-    """A call's context that has only the peer's address."""
-
-    def __init__(self, peer: str) -> None:
-        self._peer = peer
-
-    def peer(self) -> str:
-        return self._peer
-
-
-def context(peer: str = "ipv4:10.9.8.7:4711") -> Any:
-    """Return the context of a call from an address."""
-    return _Context(peer)
+def context(peer: str = "10.9.8.7") -> Any:
+    """Return the context of a call from a host."""
+    return SimpleNamespace(connection=SimpleNamespace(peer_host=peer))
 
 
 def _create_dispatcher(cluster: SmallCluster) -> tuple[DispatcherService, AgentSessions]:
@@ -93,9 +84,9 @@ async def test_session_registers_the_callers_node() -> None:
 @pytest.mark.parametrize(
     ("peer", "advertised", "address"),
     [
-        ("ipv4:10.9.8.7:4711", "192.0.2.1", "192.0.2.1"),
-        ("ipv6:%5Bfd00::7%5D:4711", "", "fd00::7"),
-        ("ipv4:10.9.8.7:4711", "", "10.9.8.7"),
+        ("10.9.8.7", "192.0.2.1", "192.0.2.1"),
+        ("fd00::7", "", "fd00::7"),
+        ("10.9.8.7", "", "10.9.8.7"),
     ],
 )
 async def test_address_is_the_advertised_one_or_else_the_peers(
