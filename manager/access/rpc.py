@@ -32,6 +32,7 @@ class AccessService:
             async for update in updates:
                 for message in split_access_update(update):
                     yield message
+                del update, message  # the stream may now be idle for days
 
     async def Confirm(
         self, request: wire.AccessConfirmRequest, context: ServerCall

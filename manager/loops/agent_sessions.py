@@ -51,6 +51,7 @@ from manager.stats.core.store import StatsStore
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from process.error_groups import first_error
+from process.notifier import Wakeup
 
 log = structlog.get_logger(__name__)
 
@@ -138,7 +139,7 @@ class AgentSessions:
         """End all sessions: this manager has lost leadership."""
         self._is_closed = True
         for mailbox in self._mailboxes.values():
-            mailbox.close(NotLeader())
+            mailbox.end(NotLeader())
 
     async def admit(self, node_id: str, registration: Registration) -> str:
         """Register a node when its turn has come. The wait does not count against the node.
@@ -334,7 +335,7 @@ class AgentSessions:
     def _close_mailbox(self, node_id: str) -> None:
         mailbox = self._mailboxes.pop(node_id, None)
         if mailbox is not None:
-            mailbox.close(NoSession())
+            mailbox.end(NoSession())
 
     async def _mark_live_nodes_unknown(self) -> None:
         """Mark live nodes as unknown, and give each a deadline to register with this leader."""
@@ -411,29 +412,19 @@ def _change_nodes(node_ids: Sequence[str], update: Callable[[Node], Node], tx: T
             tx.nodes.update(updated)
 
 
-class _Mailbox:
+class _Mailbox(Wakeup):
     """Wakes one session's stream. The `on_end` callbacks are called when the session ends."""
 
+    __slots__ = ("on_end",)
+
     def __init__(self) -> None:
+        super().__init__()
         self.on_end: list[Callable[[SkepError], None]] = []
-        self._woken = asyncio.Event()
-        self._close_reason: SkepError | None = None
 
-    def wake(self) -> None:
-        self._woken.set()
-
-    def close(self, reason: SkepError) -> None:
-        self._close_reason = reason
-        self._woken.set()
+    def end(self, reason: SkepError) -> None:
+        self.close(reason)
         for callback in self.on_end:
             callback(reason)
-
-    async def wait(self) -> None:
-        """Return when the session info may have changed. Errors: the reason the session ended."""
-        await self._woken.wait()
-        self._woken.clear()
-        if self._close_reason is not None:
-            raise self._close_reason
 
 
 def _get_cluster_or_default(view: View) -> Cluster:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 
@@ -23,6 +22,7 @@ from manager.loops.controller import NEVER, run_controller
 from manager.secrets.drivers.core.values import DriverValues
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
+from process.notifier import Wakeup
 
 _CHUNK_SIZE = 100
 # When more nodes than this wait for changes, the manager is under load and sends fewer, larger
@@ -120,16 +120,13 @@ class DispatchLoop:
         self._outboxes[node_id] = outbox
         try:
             while True:
-                view = self._store.view()
-                assignments = NodeAssignments(
-                    node_id,
-                    supported_version(view.nodes.require(node_id).description),
-                    self.driver_values,
-                )
-                yield assignments.compute_complete(view), True
+                version = supported_version(self._store.view().nodes.require(node_id).description)
+                assignments = NodeAssignments(node_id, version, self.driver_values)
+                yield assignments.compute_complete(self._store.view()), True
                 while (task_ids := await outbox.next_batch()) is not None:
                     if change := assignments.compute_changes(task_ids, self._store.view()):
                         yield change, False
+                    del change, task_ids  # an idle stream must not keep outdated tasks
         finally:
             if self._outboxes.get(node_id) is outbox:
                 del self._outboxes[node_id]
@@ -156,8 +153,7 @@ class _Outbox:
         self.woken_s = float("-inf")
         self._tasks: dict[str, None] = {}
         self._needs_full_sync = False
-        self._close_reason: SkepError | None = None
-        self._woken = asyncio.Event()
+        self._wakeup = Wakeup()
 
     def add(self, task_id: str) -> None:
         self._tasks[task_id] = None
@@ -167,18 +163,14 @@ class _Outbox:
 
     def wake(self, now_s: float) -> None:
         self.woken_s = now_s
-        self._woken.set()
+        self._wakeup.wake()
 
     def close(self, reason: SkepError) -> None:
-        self._close_reason = reason
-        self._woken.set()
+        self._wakeup.close(reason)
 
     async def next_batch(self) -> list[str] | None:
         """Wait for task ids to send; None means a full sync. Raises when the session ends."""
-        await self._woken.wait()
-        self._woken.clear()
-        if self._close_reason is not None:
-            raise self._close_reason
+        await self._wakeup.wait()
         tasks, self._tasks = [*self._tasks], {}
         needs_full_sync, self._needs_full_sync = self._needs_full_sync, False
         return None if needs_full_sync else tasks

@@ -83,6 +83,7 @@ class DispatcherService:
             data_path_address=request.data_path_address,
         )
         session_id = await sessions.admit(node_id, registration)
+        del request, registration  # the store has its own copy, and the session may last for days
         try:
             async for info in sessions.watch_session(node_id, session_id):
                 yield _session_to_wire(info, session_id, sessions.period_s)
@@ -122,6 +123,8 @@ class DispatcherService:
         async for change, is_complete in dispatch.assignments(caller().node_id, request.session_id):
             for message in change_to_wire(change, is_complete=is_complete):
                 yield message
+                del message
+            del change  # the stream may now be idle for days
 
     async def UpdateTaskStatus(
         self, request: UpdateTaskStatusRequest, context: ServerCall

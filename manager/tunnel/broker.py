@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 from typing import Protocol
 
 from api.errors import Conflict, SkepError, Unavailable
 from manager.loops.agent_sessions import AgentSessions
 from manager.tunnel.core.orders import DialMessage, Order
+from process.notifier import Wakeup
 
 _MAX_QUEUED_ORDERS = 10_000
 
@@ -116,25 +116,20 @@ class _Listener:
         self.session_id = session_id
         self.can_dial = can_dial
         self._orders: list[Order] = []
-        self._close_reason: SkepError | None = None
-        self._woken = asyncio.Event()
+        self._wakeup = Wakeup()
 
     def send(self, order: Order) -> None:
         if len(self._orders) >= _MAX_QUEUED_ORDERS:
             self.close(Unavailable("the node does not read its orders"))
             return
         self._orders.append(order)
-        self._woken.set()
+        self._wakeup.wake()
 
     def close(self, reason: SkepError) -> None:
-        self._close_reason = reason
-        self._woken.set()
+        self._wakeup.close(reason)
 
     async def next_orders(self) -> list[Order]:
         """Wait for the next orders. Raises when the session ends."""
-        await self._woken.wait()
-        self._woken.clear()
-        if self._close_reason is not None:
-            raise self._close_reason
+        await self._wakeup.wait()
         orders, self._orders = self._orders, []
         return orders
