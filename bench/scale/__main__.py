@@ -23,7 +23,10 @@ def measure(report: Report, options: argparse.Namespace, agents: int, tasks: int
     """Run all phases on a new cluster."""
     print(f"\n{agents:,} agents, {tasks:,} tasks; managers: {options.managers}", flush=True)
     timeout_s = _MIN_TIMEOUT_S + tasks * _TIMEOUT_PER_TASK_S
-    with run_cluster(options.managers) as managers, Fleet(managers[0], agents) as fleet:
+    with (
+        run_cluster(options.managers) as managers,
+        Fleet(managers[0], agents, uses_grpcio=options.grpcio) as fleet,
+    ):
         run = Run(report, managers, fleet, timeout_s)
         run.connect_agents()
         run.start_tasks(options.services, tasks // options.services)
@@ -39,6 +42,7 @@ def main() -> int:
     parser.add_argument("--services", type=int, default=50)
     parser.add_argument("--managers", type=int, default=3)
     parser.add_argument("--no-failover", action="store_true", help="do not kill the leader")
+    parser.add_argument("--grpcio", action="store_true", help="give the agents the real client")
     options = parser.parse_args()
     if options.tasks and not options.agents:
         parser.error("--tasks needs --agents")

@@ -2,7 +2,7 @@
 
 Thousands share the machine with the managers under test, so they decode only a task's ID and
 desired state, and report each task once, when it runs or has stopped. For the same reason they use
-the managers' gRPC client instead of grpcio.
+the managers' gRPC client, unless `uses_grpcio` is set.
 """
 
 from __future__ import annotations
@@ -27,9 +27,10 @@ from api.types.resources import ResourceObject
 from api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from api.wire_version import version_plugins
 from pki.certificates import MANAGER_NAME
-from pki.channels import PING_INTERVAL_S, Credentials
+from pki.channels import PING_INTERVAL_S, Credentials, open_channel
 from pki.ssl_context import build_client_context
 from process.clock import SystemClock
+from protos.errors import translate_rpc_errors
 from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
 from protos.skep.v1.overlay_pb2 import OverlayRequest
@@ -75,6 +76,7 @@ class Shared:
     """The state that all agents of a process share."""
 
     counts: Counts
+    uses_grpcio: bool = False
     sends_samples: bool = True
 
 
@@ -86,6 +88,7 @@ class SimulatedAgent:
         self._peers = ManagerPeers().with_address("", address)
         self._credentials = credentials
         self._tls_context = build_client_context(credentials)
+        self._tls_context.set_ecdh_curve("X25519")  # the key exchange of a real agent
         self._shared = shared
         self._running: set[str] = set()
         # Whether each task with an unreported change should run.
@@ -110,8 +113,12 @@ class SimulatedAgent:
         )
         await ManagerSession(env, self._peers).run()
 
-    def _open_channel(self, address: str, _credentials: Credentials) -> Channel:
-        self._newest_channel = Channel(address, self._tls_context, MANAGER_NAME, PING_INTERVAL_S)
+    def _open_channel(self, address: str, credentials: Credentials) -> Any:
+        self._newest_channel: Any = (
+            open_channel(address, credentials)
+            if self._shared.uses_grpcio
+            else Channel(address, self._tls_context, MANAGER_NAME, PING_INTERVAL_S)
+        )
         return self._newest_channel
 
     async def _build_request(self, previous_session_id: str) -> SessionRequest:
@@ -141,12 +148,13 @@ class SimulatedAgent:
         # During the session, the agent may open other channels to ask for the leader.
         self._channel = self._newest_channel
         self._dispatcher = DispatcherStub(self._channel)
-        return [
+        loops = [
             self._watch_assignments(session_id),
             self._report_statuses(session_id),
             self._watch_overlays(client, session_id),
             self._listen_for_orders(client, session_id),
         ]
+        return [_translate_errors(loop) for loop in loops] if self._shared.uses_grpcio else loops
 
     async def _send_heartbeat(
         self, _client: DispatcherClient, session_id: str, timeout_s: float
@@ -157,7 +165,8 @@ class SimulatedAgent:
         else:
             self._sampled_s = time.monotonic()
         request = wire.HeartbeatRequest(session_id=session_id, usage=usage)
-        response = await self._dispatcher.Heartbeat(request, timeout=timeout_s)
+        with translate_rpc_errors():
+            response = await self._dispatcher.Heartbeat(request, timeout=timeout_s)
         self._usage_period_s = response.usage_period_ms / 1000
         return response.period_ms / 1000
 
@@ -247,6 +256,11 @@ class SimulatedAgent:
         async for _ in client.listen_orders(session_id):
             pass
         raise SessionClosed
+
+
+async def _translate_errors(loop: Coroutine[Any, Any, None]) -> None:
+    with translate_rpc_errors():
+        await loop
 
 
 async def _wait_forever(_credentials: Credentials) -> None:

@@ -18,12 +18,13 @@ from tests.integration.managers.process import ManagerProcess
 class Fleet:
     """Simulated agents that join a manager's cluster. Leaving the `with` block kills them."""
 
-    def __init__(self, manager: ManagerProcess, size: int) -> None:
+    def __init__(self, manager: ManagerProcess, size: int, *, uses_grpcio: bool = False) -> None:
         self.size = size
         self.counts = Counts()
         token = manager.get("/swarm")["JoinTokens"]["Worker"]
+        arguments = [manager.address, token, str(size), *(["--grpcio"] if uses_grpcio else [])]
         self.process = subprocess.Popen(
-            [sys.executable, "-m", "bench.scale.fleet_process", manager.address, token, str(size)],
+            [sys.executable, "-m", "bench.scale.fleet_process", *arguments],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
         )

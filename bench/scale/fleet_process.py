@@ -1,4 +1,4 @@
-"""`python -m bench.scale.fleet_process ADDRESS TOKEN COUNT`: run simulated agents in one process.
+"""`python -m bench.scale.fleet_process ADDRESS TOKEN COUNT [--grpcio]`: run simulated agents.
 
 It prints the agents' counts as a line of JSON after each change, until its standard input closes.
 SIGUSR1 switches the samples in heartbeats off, and SIGUSR2 on again.
@@ -58,7 +58,7 @@ async def print_counts(counts: Counts) -> None:
 
 async def main(address: str, token: str, count: int) -> None:
     """Join all agents, and then start them at the same moment."""
-    shared = Shared(Counts())
+    shared = Shared(Counts(), uses_grpcio="--grpcio" in sys.argv)
     loop = asyncio.get_running_loop()
     for signum, sends_samples in ((signal.SIGUSR1, False), (signal.SIGUSR2, True)):
         loop.add_signal_handler(signum, setattr, shared, "sends_samples", sends_samples)
