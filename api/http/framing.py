@@ -32,7 +32,6 @@ from api.http.raw_stream import RawStream
 from api.http.request_runner import RequestRunner
 
 HEAD_LIMIT_BYTES = 64 << 10
-# More than the event loop reads at once, so that an upload does not pause after each read.
 READ_AHEAD_LIMIT_BYTES = 256 << 10
 # How much of a request body is still read after the response has been sent.
 DRAIN_LIMIT_BYTES = 1 << 20
@@ -42,6 +41,9 @@ DISCARD_LIMIT_BYTES = 32 << 20
 HEAD_TIMEOUT_S = 300.0
 
 _ASGI_VERSIONS = {"version": "3.0", "spec_version": "2.3"}
+# Clients write a tar in parts of 512 bytes to 32 KiB. The application gets them in batches.
+_BODY_BATCH_BYTES = 128 << 10
+_BODY_BATCH_DELAY_S = 0.002
 _END_OF_HEAD = b"\r\n\r\n"
 _HEAD_TOO_LARGE = "431 Request Header Fields Too Large"
 # Since API 1.53, gRPC clients may open a connection directly with the HTTP/2 preface.
@@ -83,6 +85,8 @@ class FramingProtocol(HttpToolsProtocol):
         self._is_chunked = False
         self._is_request_complete = False
         self._body_parts: list[bytes] = []
+        self._body_bytes = 0
+        self._body_timer: asyncio.TimerHandle | None = None
         self._read_ahead = bytearray()
         self._eof = False
         self._has_http2_preface = False
@@ -182,6 +186,7 @@ class FramingProtocol(HttpToolsProtocol):
         """Collect a part of the body, for `_deliver_body`."""
         self._framing_bytes = 0
         self._body_parts.append(body)
+        self._body_bytes += len(body)
 
     def on_message_complete(self) -> None:
         """Record that the parser has reached the end of the request."""
@@ -326,12 +331,19 @@ class FramingProtocol(HttpToolsProtocol):
             self.parser.feed_data(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):
             self._reject("400 Bad Request")
-        if self._body_parts:
+        if not self._body_parts:
+            return
+        if self._is_request_complete or self._body_bytes >= _BODY_BATCH_BYTES:
             self._deliver_body()
+        elif self._body_timer is None:
+            self._body_timer = self.loop.call_later(_BODY_BATCH_DELAY_S, self._deliver_body)
 
     def _deliver_body(self) -> None:
         """Pass the parsed parts to the application, with one copy; uvicorn would make three."""
+        if self._body_timer is not None:
+            self._body_timer.cancel()
         parts, self._body_parts = self._body_parts, []
+        self._body_bytes, self._body_timer = 0, None
         cycle = self.cycle
         if not cycle.response_complete:
             cycle.body = b"".join([cycle.body, *parts])  # type: ignore[assignment] # uvicorn only reads it

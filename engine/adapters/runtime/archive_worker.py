@@ -20,8 +20,6 @@ from process.tasks import run_to_completion
 
 _SOCKET_BUFFER_BYTES = 1 << 20
 _READ_BYTES = 256 << 10
-# Clients send each header of a tar on its own; batching wakes the worker less often.
-_WRITE_BATCH_BYTES = 128 << 10
 _MAX_ERROR_BYTES = 1 << 16
 _KILL_TIMEOUT_S = 10.0
 
@@ -66,16 +64,9 @@ class ArchiveWorker:
 
     async def write_all(self, chunks: AsyncIterator[bytes]) -> None:
         """Send the worker's whole input. If the worker exits early, `wait` has the reason."""
-        batch: list[bytes] = []
-        size = 0
         with contextlib.suppress(BrokenPipeError, ConnectionResetError):
             async for chunk in chunks:
-                batch.append(chunk)
-                size += len(chunk)
-                if size >= _WRITE_BATCH_BYTES:
-                    await self._loop.sock_sendall(self._socket, b"".join(batch))
-                    batch, size = [], 0
-            await self._loop.sock_sendall(self._socket, b"".join(batch))
+                await self._loop.sock_sendall(self._socket, chunk)
         self._socket.shutdown(socket.SHUT_WR)
 
     async def wait(self) -> str | None:
