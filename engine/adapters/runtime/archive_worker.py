@@ -45,8 +45,8 @@ class ArchiveWorker:
                     resources.callback(os.close, self._stderr)
                     self._process = subprocess.Popen(
                         worker_command("archive", *arguments),
-                        stdin=peer,
-                        stdout=peer if output is None else output,
+                        stdin=peer.fileno(),
+                        stdout=peer.fileno() if output is None else output,
                         stderr=self._stderr,
                         pass_fds=descriptors,
                     )
