@@ -81,3 +81,12 @@ async def test_unreadable_counters_are_logged_once_and_tried_again(harness: Harn
 
     assert summarize(await harness.heartbeat()) == (5, 0.25)
     assert [entry["event"] for entry in logs] == ["stats.unreadable"]
+
+
+async def test_leaders_period_skips_readings_and_widens_the_window(harness: Harness) -> None:
+    harness.sampler.period_s = 12
+
+    reports = [await harness.heartbeat() for _ in range(6)]
+
+    assert [*map(summarize, reports)] == [None, None, (14.75, 0.25), None, None, (15, 0.25)]
+    assert harness.counters.reads == 3

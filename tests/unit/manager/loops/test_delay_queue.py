@@ -37,3 +37,24 @@ def test_fast_key_has_no_cooldown() -> None:
     queue.add("a")
 
     assert ["a"] == queue.pop_due(1.0005)
+
+
+def test_unread_keys_stay_ahead_of_a_key_that_is_added_again() -> None:
+    queue = DelayQueue()
+    for key in "abc":
+        queue.add(key)
+
+    queue.add(next(queue.iter_due(0.0)))
+
+    assert queue.pop_due(0.0) == ["b", "c", "a"]
+
+
+def test_key_that_is_added_during_an_iteration_waits_for_the_next() -> None:
+    queue, keys = DelayQueue(), []
+    queue.add("a")
+
+    for key in queue.iter_due(1.0):
+        keys.append(key)
+        queue.add(key)
+
+    assert (keys, queue.delay_s(1.0)) == (["a"], 0.0)

@@ -181,13 +181,21 @@ class SchedulerModel(RuleBasedStateMachine):
         task = self.running.pop(data.draw(st.sampled_from(sorted(self.running))))
         self.scheduler.set_task(with_state(task, TaskState.COMPLETE), 0)
 
+    @rule(data=st.data(), cpus=st.integers(1, 6), availability=st.sampled_from(["active", "pause"]))
+    def change_node(self, data: st.DataObject, cpus: int, availability: str) -> None:
+        if self.nodes:
+            order = data.draw(st.integers(0, len(self.nodes) - 1))
+            self.nodes[order] = node(f"n{order}", cpus=cpus, availability=availability)
+            self.scheduler.set_node(self.nodes[order])
+
     def _best(self, service: str, cpus: int) -> str | None:
         """Return the best node according to a full scan."""
         keys = []
         for order, candidate in enumerate(self.nodes):
             neighbors = [other for other in self.running.values() if other.node_id == candidate.id]
             used = sum(reserved(other)[0] for other in neighbors)
-            if used + cpus * CPU <= candidate.description.Resources.NanoCPUs:
+            fits = not cpus or used + cpus * CPU <= candidate.description.Resources.NanoCPUs
+            if fits and candidate.spec.Availability == "active":
                 same = sum(other.service_id == service for other in neighbors)
                 keys.append((same, len(neighbors), order))
         return self.nodes[min(keys)[2]].id if keys else None

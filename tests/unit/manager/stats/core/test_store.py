@@ -53,3 +53,17 @@ async def test_sample_is_current_for_three_heartbeats(
 
     assert stats.get_node("w1", 100 + max_age_s) is not None
     assert stats.get_node("w1", 101 + max_age_s) is None
+
+
+async def test_many_tasks_lengthen_the_period_and_the_age_of_samples(
+    harness: StatsHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    task_count = len(harness.cluster.store.view().tasks)
+    monkeypatch.setattr("manager.stats.core.store.MAX_SAMPLES_PER_S", task_count / 100)
+
+    harness.record("w1", UsageReport())
+
+    periods_s = {harness.stats.compute_node_period_s(f"w{number}") for number in range(10)}
+    assert len(periods_s) == 10
+    assert all(75 <= period_s <= 125 for period_s in periods_s)
+    assert harness.stats.max_age_s == pytest.approx(300)
