@@ -21,12 +21,11 @@ def compute_min_version(value: Any, additions: Additions) -> int:
     match value:
         case Struct():
             version, added = 1, additions.get(type(value), {})
-            for field, is_container in _list_fields(
-                type(value), frozenset(additions), frozenset(added)
-            ):
-                if not _is_default(child := getattr(value, field.name), field):
+            fields = _list_fields(type(value), frozenset(additions), frozenset(added))
+            for name, default, is_container in fields:
+                if (child := getattr(value, name)) != default:
                     nested = compute_min_version(child, additions) if is_container else 1
-                    version = max(version, added.get(field.name, 1), nested)
+                    version = max(version, added.get(name, 1), nested)
             return version
         case dict():
             return max(
@@ -41,8 +40,8 @@ def compute_min_version(value: Any, additions: Additions) -> int:
 @cache
 def _list_fields(
     struct: type[Struct], extended: frozenset[type[Struct]], added: frozenset[str]
-) -> list[tuple[structs.FieldInfo, bool]]:
-    """Return the fields to check, each with whether it may contain an extended Struct.
+) -> list[tuple[str, Any, bool]]:
+    """Return the fields to check, as (name, default, whether it may contain an extended Struct).
 
     This runs for every task that is scheduled or sent, and most types contain no added field.
     """
@@ -50,7 +49,7 @@ def _list_fields(
         (field, _may_contain(field.type, extended, set())) for field in structs.fields(struct)
     ]
     return [
-        (field, is_container)
+        (field.name, _get_default(field), is_container)
         for field, is_container in fields
         if is_container or field.name in added
     ]
@@ -67,9 +66,6 @@ def _may_contain(annotation: Any, extended: frozenset[type[Struct]], seen: set[t
     return any(_may_contain(field.type, extended, seen) for field in structs.fields(annotation))
 
 
-def _is_default(value: Any, field: structs.FieldInfo) -> bool:
-    if field.default is not NODEFAULT:
-        return bool(value == field.default)
-    if field.default_factory is not NODEFAULT:
-        return bool(value == field.default_factory())
-    return False
+def _get_default(field: structs.FieldInfo) -> Any:
+    """Return a field's default; NODEFAULT, which equals no value, if it has none."""
+    return field.default if field.default_factory is NODEFAULT else field.default_factory()

@@ -63,14 +63,17 @@ async def run_leader_loops(
 async def _run_term(term: TermLoops, deposed: Awaitable[None], clock: Clock) -> None:
     async with asyncio.TaskGroup() as group:
         tasks = [
-            group.create_task(_supervise(name, loop, clock)) for name, loop in term.loops.items()
+            group.create_task(_supervise(name, loop, clock, turn))
+            for turn, (name, loop) in enumerate(term.loops.items())
         ]
         await deposed
         for task in tasks:
             task.cancel()
 
 
-async def _supervise(name: str, loop: Loop, clock: Clock) -> None:
+async def _supervise(name: str, loop: Loop, clock: Clock, start_turn: int) -> None:
+    for _ in range(start_turn):  # many loops begin by reading all nodes, which would add up
+        await asyncio.sleep(0)
     failures = 0
     while True:
         started_s = clock.now_s()

@@ -20,7 +20,10 @@ Invariants:
 - Plans are checked again in the transaction: the service still has that spec, the task is still
   pending, and states only move forward.
 - `run_controller` does not debounce. Changes that arrive during a reconciliation are processed
-  together. The dispatcher serves one node per iteration of the event loop.
+  together.
+- A change costs what it changes: a loop enqueues the affected slots, nodes or services, and works
+  in time slices. So does a new leader, which has to read everything once.
+- Under load, the dispatcher serves nodes at a limited rate, so that a message carries many tasks.
 - After a service is reconciled, it cools down for four times as long as that took
   (`delay_queue.py`), so that no service can monopolise the CPU.
 - A task without anything to allocate becomes pending in the transaction that creates it, which

@@ -28,6 +28,10 @@ from process.time_slice import TimeSlice
 
 log = structlog.get_logger(__name__)
 
+# A new leader checks all tasks, which must not delay the return of the agents.
+_UNPACED_TASKS = 5000
+_TASKS_PER_S = 5000
+
 
 class ConstraintEnforcerLoop:
     """The constraint enforcer: checks tasks when their node changes."""
@@ -44,9 +48,11 @@ class ConstraintEnforcerLoop:
         await run_controller(self, self._store, self._clock, WatchFilter(NODES))
 
     def resync(self, view: View) -> None:
-        """Enqueue all nodes."""
-        for node in view.nodes:
-            self._queue.add(node.id)
+        """Enqueue all nodes, most recently changed first. A large cluster is checked slowly."""
+        tasks, now_s, paced_count = view.tasks, self._clock.now_s(), -_UNPACED_TASKS
+        for node in sorted(view.nodes.scan(), key=lambda node: (-node.meta.updated_ns, node.id)):
+            self._queue.add(node.id, now_s + paced_count / _TASKS_PER_S if paced_count > 0 else 0)
+            paced_count += tasks.count(node=node.id)
 
     def on_event(self, event: StoreEvent) -> None:
         """Enqueue a node that was down, or whose spec, role or description has changed."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from itertools import islice
+from itertools import chain, islice
 
 import structlog
 from msgspec.structs import replace
@@ -54,7 +54,7 @@ class ScheduleLoop:
         self._now_ns = now_ns
         self._scheduler = Scheduler()
         self._decision_batches: Iterator[list[Decision]] = iter(())
-        self._unread_tasks: Iterator[Task] | None = None
+        self._unread: Iterator[Node | Task] | None = None
         self._next_retry_s = 0.0
 
     async def run(self) -> None:
@@ -68,14 +68,12 @@ class ScheduleLoop:
         await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
-        """Read all nodes. `reconcile` reads all tasks before it schedules."""
+        """Start again. `reconcile` reads all nodes and tasks before it schedules."""
         self._scheduler = Scheduler(
             self._tasks_in_slot, lambda task: get_task_constraints(self._store.view(), task)
         )
         self._decision_batches = iter(())
-        for node in view.nodes:
-            self._scheduler.set_node(node)
-        self._unread_tasks = iter(view.tasks.scan())
+        self._unread = chain(view.nodes, view.tasks.scan())
 
     def on_event(self, event: StoreEvent) -> None:
         """Update the scheduler's cache of nodes and tasks."""
@@ -97,8 +95,8 @@ class ScheduleLoop:
 
     async def reconcile(self) -> float:
         """Commit the next batch of decisions. Store events are processed between batches."""
-        if self._unread_tasks is not None:
-            self._read_tasks(self._unread_tasks)
+        if self._unread is not None:
+            self._read(self._unread)
             return 0.0
         if decisions := self._take_decisions() or self._start_round():
             await self._commit(decisions)
@@ -107,16 +105,20 @@ class ScheduleLoop:
             return 0.0
         return self._next_retry_s - self._clock.now_s() if self._scheduler.has_work else NEVER
 
-    def _read_tasks(self, unread_tasks: Iterator[Task]) -> None:
-        """Read tasks for one time slice. Each is looked up again, since it may have changed."""
-        tasks, now_ns = self._store.view().tasks, self._now_ns()
-        time_slice = TimeSlice(now_s=self._clock.now_s)
-        while batch := list(islice(unread_tasks, _CHUNK_SIZE)):
-            for task in filter(None, (tasks.get(task.id) for task in batch)):
-                self._set_task(task, now_ns)
+    def _read(self, unread: Iterator[Node | Task]) -> None:
+        """Read objects for one time slice. Each is looked up again, since it may have changed."""
+        view, now_ns = self._store.view(), self._now_ns()
+        tasks, time_slice = view.tasks, TimeSlice(now_s=self._clock.now_s)
+        while batch := list(islice(unread, _CHUNK_SIZE)):
+            for item in batch:
+                if isinstance(item, Task):
+                    if (task := tasks.get(item.id)) is not None:
+                        self._set_task(task, now_ns)
+                elif (node := view.nodes.get(item.id)) is not None:
+                    self._scheduler.set_node(node)
             if time_slice.is_over():
                 return
-        self._unread_tasks = None
+        self._unread = None
 
     def _set_task(self, task: Task, now_ns: int) -> None:
         if task.status.State is TaskState.PENDING:

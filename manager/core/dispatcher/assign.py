@@ -27,10 +27,11 @@ from api.wire_version import VERSION
 from manager.core.cluster_network import find_network, network_to_api
 from manager.core.image_registry import get_registry
 from manager.core.objects.owners import get_owner
+from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.command import Action
-from manager.core.store.query import View
+from manager.core.store.query import Rows, View
 from manager.secrets.drivers.core.values import DriverValues
 from manager.secrets.reload.core.progress import get_reload_number
 from vault.core.sources import collect_labels, is_leased
@@ -86,13 +87,15 @@ class NodeAssignments:
         items: list[AssignedObject] = []
         removed: list[AssignmentKey] = []
         old_counts: dict[AssignmentKey, int] = {}
-        tasks = view.tasks
+        tasks, services = view.tasks, view.services
         for task_id in task_ids:
             old, task = self._sent.get(task_id), self._task_if_assignable(tasks.get(task_id))
             new = None
             if task is not None:
                 task, missing_ids = self._driver_values.resolve(task, view)
-                if _may_hold_back(old, task) and (missing_ids or _is_service_removed(task, view)):
+                if _may_hold_back(old, task) and (
+                    missing_ids or _is_service_removed(task, services)
+                ):
                     continue
                 new = _to_sent_task(task, missing_ids)
             self._count_dependencies(old, -1, old_counts)
@@ -100,7 +103,7 @@ class NodeAssignments:
             if task is not None and new is not None:
                 self._sent[task_id] = new
                 if old is None or _needs_resend(old, new):
-                    items.append(_to_assigned_task(task, view))
+                    items.append(_to_assigned_task(task, services.get(task.service_id), view))
             elif old is not None:
                 del self._sent[task_id]
                 removed.append((AssignedTask, task_id))
@@ -156,9 +159,9 @@ def must_notify_node(old: Task | None, new: Task, action: Action) -> bool:
     return after.has_ended and not before.has_ended and bool(_list_dependencies(before))
 
 
-def _is_service_removed(task: Task, view: View) -> bool:
+def _is_service_removed(task: Task, services: Rows[Service]) -> bool:
     """Return whether a task is about to be stopped. Its secrets may already be gone."""
-    service = view.services.get(task.service_id)
+    service = services.get(task.service_id)
     return service is not None and service.is_removed
 
 
@@ -215,9 +218,8 @@ def _needs_resend(old: _SentTask, new: _SentTask) -> bool:
     )
 
 
-def _get_registry_auth(task: Task, view: View) -> str:
+def _get_registry_auth(task: Task, service: Service | None, view: View) -> str:
     """Return the credentials for a task's image, from the spec that created the task."""
-    service = view.services.get(task.service_id)
     if service is None:
         return ""
     if task.spec_version != service.spec_version:
@@ -227,13 +229,13 @@ def _get_registry_auth(task: Task, view: View) -> str:
             return stable.registry_auth
         if task.spec_version == service.previous_spec_version:
             return service.previous_registry_auth
-        if get_registry(task.spec) != get_registry(service.spec.TaskTemplate):
+        template = service.spec.TaskTemplate
+        if service.registry_auth and get_registry(task.spec) != get_registry(template):
             return ""
     return service.registry_auth
 
 
-def _to_assigned_task(task: Task, view: View) -> AssignedTask:
-    service = view.services.get(task.service_id)
+def _to_assigned_task(task: Task, service: Service | None, view: View) -> AssignedTask:
     return AssignedTask(
         ID=task.id,
         ServiceID=task.service_id,
@@ -258,7 +260,7 @@ def _to_assigned_task(task: Task, view: View) -> AssignedTask:
         GenericResources=task.generic_resources,
         Volumes=task.volumes,
         JobIteration=task.job_iteration,
-        RegistryAuth=_get_registry_auth(task, view),
+        RegistryAuth=_get_registry_auth(task, service, view),
         ReloadNumber=get_reload_number(task),
         Owner=get_owner(service),
         Confinement=Confinement.NONE if service is None else service.confinement,

@@ -143,8 +143,10 @@ class Rows(Generic[T]):
             ((name, key),) = keys.items()
             return self._source.ids(name, self._key(name, key))
         id_sets = [self._source.ids(name, self._key(name, key)) for name, key in keys.items()]
-        smallest, *others = sorted(id_sets, key=len)
-        return [object_id for object_id in smallest if all(object_id in other for other in others)]
+        ids, *others = sorted(id_sets, key=len)
+        for other in others:
+            ids = [object_id for object_id in ids if object_id in other]
+        return ids
 
     def _key(self, name: str, key: str) -> str:
         return key.lower() if self._table.indexes[name].ignores_case else key

@@ -534,3 +534,17 @@ def test_startup_state_changes_keep_the_same_resources(
     assert expected is holds_same_resources(old, with_state(old, after))
     assert not holds_same_resources(None, old)
     assert not holds_same_resources(old, with_state(old, after, desired_state=TaskState.SHUTDOWN))
+
+
+def test_retry_of_unschedulable_tasks_can_wait_while_new_tasks_are_placed() -> None:
+    scheduler = new_scheduler([], tasks("web", 1))
+    decide(scheduler)
+    scheduler.set_node(node("n1"))
+    (new_task,) = tasks("db", 1)
+    scheduler.set_task(new_task, 0)
+
+    batches = list(scheduler.schedule(0, may_retry=False))
+
+    assert [[decision.task_id for decision in batch] for batch in batches] == [[new_task.id]]
+    assert (scheduler.has_work, scheduler.has_new_work) == (True, False)
+    assert list(assigned_nodes(decide(scheduler)).values()) == ["n1"]
