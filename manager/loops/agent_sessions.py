@@ -1,4 +1,4 @@
-"""Dispatcher sessions: agent registration, heartbeats, and the heartbeat timeout of nodes."""
+"""Dispatcher sessions: agent registration, heartbeats, and session messages."""
 
 from __future__ import annotations
 
@@ -15,13 +15,8 @@ from api.types.usage import UsageReport
 from manager.access.core.state import get_access_policy
 from manager.core.dispatcher.node_status import (
     Registration,
-    is_live,
-    is_paused,
-    mark_down,
-    mark_lost,
     mark_paused,
     mark_ready,
-    mark_unknown,
 )
 from manager.core.dispatcher.session_info import (
     ClusterSessionInfo,
@@ -29,7 +24,6 @@ from manager.core.dispatcher.session_info import (
     build_cluster_info,
     build_session_info,
 )
-from manager.core.dispatcher.sessions import SessionTable
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.rollout.connections import ConnectionReports
@@ -38,31 +32,24 @@ from manager.core.store.command import Action
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.query import View
 from manager.core.store.tables import ACCESS_SETTINGS, CLUSTERS, NODES
-from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.core.swarm_spec import DEFAULT_HEARTBEAT_NS
+from manager.loops.failure_detector import DISCONNECT_GRACE_S, FailureDetector, change_nodes
 from manager.overload.core.cluster_size import get_min_heartbeat_period_s, get_reconnect_window_s
-from manager.overload.core.evictions import EvictionQueue
-from manager.overload.core.node_clock import NodeClock
 from manager.overload.core.retry_hints import MAX_RETRY_AFTER_S
 from manager.overload.monitor import LoadMonitor
 from manager.ports.outcomes import NotLeader
 from manager.stats.core.store import StatsStore
 from manager.store.replicated_store import ReplicatedStore
+from process.batches import iter_batches
 from process.clock import Clock
 from process.error_groups import first_error
 from process.notifier import Wakeup
 
 log = structlog.get_logger(__name__)
 
-# A node is marked down this long after its connection breaks. A restarting agent reconnects sooner.
-DISCONNECT_GRACE_S = 3.5
-_CHECK_INTERVAL_S = 0.5
-_MIN_SLEEP_S = 0.01
 # How long a node that was kept from registering has to come back.
 _RETURN_TIMEOUT_S = MAX_RETRY_AFTER_S + 5.0
-_MAX_CONCURRENT_PROBES = 100
-_NODES_PER_CHANGE = 50
 _NS_PER_S = 1_000_000_000
 
 
@@ -95,20 +82,16 @@ class AgentSessions:
         unreachable_managers: returns the nodes whose Raft members do not respond to the leader.
         is_host_up: returns whether the host at an address is up, even if its daemon is not.
         """
-        self._is_host_up = is_host_up
-        self._probe_slots = asyncio.Semaphore(_MAX_CONCURRENT_PROBES)
         self.load = load or LoadMonitor(clock)
-        # The (node id, session id) of each broken connection whose host has yet to be probed.
-        self._disconnected: list[tuple[str, str]] = []
         self._node_id = node_id
-        self._unreachable_managers = unreachable_managers
         self._store = store
         self._clock = clock
-        self._node_clock = NodeClock()
-        self._table = SessionTable(0.0, DISCONNECT_GRACE_S)
+        self._detector = FailureDetector(
+            store, clock, self.load.meter, unreachable_managers, is_host_up, self._close_mailbox
+        )
+        self._table = self._detector.table
         self._reconnect_window_s = 0.0
         self._update_intervals()
-        self._evictions = EvictionQueue()
         self._is_closed = False
         self._mailboxes: dict[str, _Mailbox] = {}
         self._cluster_info_cache: tuple[object, ClusterSessionInfo] | None = None
@@ -125,11 +108,11 @@ class AgentSessions:
 
     async def run(self) -> None:
         """Expire sessions, and send session messages on store changes, until cancelled."""
-        await self._mark_live_nodes_unknown()
+        await self._detector.mark_live_nodes_unknown()
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._watch_store())
-                group.create_task(self._expire_sessions(group))
+                group.create_task(self._detector.expire_sessions(group))
         except BaseExceptionGroup as errors:
             if (first := first_error(errors, SkepError)) is None:
                 raise
@@ -152,7 +135,7 @@ class AgentSessions:
             async with self.load.registrations:
                 return await self.register(node_id, registration)
         except BaseException:
-            self._table.excuse(node_id, self._now_s() + _RETURN_TIMEOUT_S)
+            self._table.excuse(node_id, self._detector.now_s() + _RETURN_TIMEOUT_S)
             raise
 
     async def register(self, node_id: str, registration: Registration) -> str:
@@ -165,25 +148,24 @@ class AgentSessions:
         self._store.view().nodes.require(node_id)
         session_id = new_object_id()
         self._close_mailbox(node_id)
-        self._evictions.discard(node_id)
-        self._table.register(node_id, session_id, self._now_s())
+        self._detector.register(node_id, session_id)
         self._mailboxes[node_id] = _Mailbox()
         # The agent cannot send heartbeats before it knows the session.
         self._table.excuse(node_id, math.inf)
         try:
             # Write it even if the node looks ready: a change that marks it down may be in flight.
             await self._store.update(
-                partial(_change_nodes, [node_id], lambda node: mark_ready(node, registration))
+                partial(change_nodes, [node_id], lambda node: mark_ready(node, registration))
             )
         finally:
-            self._table.excuse(node_id, self._now_s())
-        self._table.heartbeat(node_id, session_id, self._now_s())
+            self._table.excuse(node_id, self._detector.now_s())
+        self._table.heartbeat(node_id, session_id, self._detector.now_s())
         log.info("session.registered", node_id=node_id, address=registration.address)
         return session_id
 
     def heartbeat(self, node_id: str, session_id: str) -> float:
         """Record a heartbeat; return the seconds until the next one. Errors: NoSession."""
-        if not self._table.heartbeat(node_id, session_id, self._now_s()):
+        if not self._table.heartbeat(node_id, session_id, self._detector.now_s()):
             raise NoSession
         return self._table.period_s
 
@@ -196,22 +178,21 @@ class AgentSessions:
 
         The grace period is extended if the agent's host is still up.
         """
-        self._disconnected.append((node_id, session_id))
-        self._table.mark_disconnected(node_id, session_id, self._now_s())
+        self._detector.mark_disconnected(node_id, session_id)
 
     async def pause(self, node_id: str, session_id: str) -> None:
         """Record that an agent is restarting. This is stored, so that a new leader knows it too.
 
         Errors:  NoSession; NotDone or OutcomeUnknown if the pause was recorded only in memory.
         """
-        if not self._table.pause(node_id, session_id, self._now_s()):
+        if not self._table.pause(node_id, session_id, self._detector.now_s()):
             raise NoSession
         log.info("session.paused", node_id=node_id)
 
         def pause_if_current(node: Node) -> Node:
             return mark_paused(node) if self._table.is_current(node_id, session_id) else node
 
-        await self._store.update(partial(_change_nodes, [node_id], pause_if_current))
+        await self._store.update(partial(change_nodes, [node_id], pause_if_current))
 
     def has(self, node_id: str) -> bool:
         """Return whether a node has a session, even if its connection is broken."""
@@ -278,9 +259,6 @@ class AgentSessions:
         _, info = self._cluster_info_cache
         return info
 
-    def _now_s(self) -> float:
-        return self._node_clock.read_s(self._clock.now_s())
-
     def _update_intervals(self) -> None:
         """Adapt the intervals to the cluster's spec and size."""
         view = self._store.view()
@@ -297,119 +275,41 @@ class AgentSessions:
                 with self._store.watch(
                     WatchFilter(NODES), WatchFilter(CLUSTERS), WatchFilter(ACCESS_SETTINGS)
                 ) as changes:
-                    self._on_cluster_change()
+                    await self._refresh_sessions()
                     async for events in changes:
                         for event in events:
                             self._on_event(event)
-                        node_count = len(self._store.view().nodes)
-                        if get_reconnect_window_s(node_count) != self._reconnect_window_s:
-                            self._on_cluster_change()
+                        if self._concerns_all_sessions(events):
+                            await self._refresh_sessions()
             except LaggedBehind:
                 log.warning("sessions.lagged")
 
     def _on_event(self, event: StoreEvent) -> None:
         match event.object:
             case Node(id=node_id) if event.action is Action.REMOVE:
-                self._end_session(node_id)
-            case Node(id=node_id) as node:
-                if node.manager != (event.old and event.old.manager):
-                    self._wake_all()
-                elif node_id in self._mailboxes:
-                    self._mailboxes[node_id].wake()
-            case _:
-                self._on_cluster_change()
+                self._detector.forget(node_id)
+                self._close_mailbox(node_id)
+            case Node(id=node_id) if node_id in self._mailboxes:
+                self._mailboxes[node_id].wake()
 
-    def _on_cluster_change(self) -> None:
+    def _concerns_all_sessions(self, events: Sequence[StoreEvent]) -> bool:
+        window_s = get_reconnect_window_s(len(self._store.view().nodes))
+        return window_s != self._reconnect_window_s or any(
+            not isinstance(event.object, Node)
+            or event.object.manager != (event.old and event.old.manager)
+            for event in events
+        )
+
+    async def _refresh_sessions(self) -> None:
         self._update_intervals()
-        self._wake_all()
-
-    def _wake_all(self) -> None:
-        for mailbox in self._mailboxes.values():
-            mailbox.wake()
-
-    def _end_session(self, node_id: str) -> None:
-        self._table.remove(node_id)
-        self._evictions.discard(node_id)
-        self._close_mailbox(node_id)
+        async for mailboxes in iter_batches(list(self._mailboxes.values())):
+            for mailbox in mailboxes:
+                mailbox.wake()
 
     def _close_mailbox(self, node_id: str) -> None:
         mailbox = self._mailboxes.pop(node_id, None)
         if mailbox is not None:
             mailbox.end(NoSession())
-
-    async def _mark_live_nodes_unknown(self) -> None:
-        """Mark live nodes as unknown, and give each a deadline to register with this leader."""
-        now_s = self._now_s()
-        live_nodes = [node for node in self._store.view().nodes if is_live(node)]
-        for node in live_nodes:
-            self._table.wait_for(node.id, now_s, is_paused=is_paused(node))
-        await self._update_absent_nodes([node.id for node in live_nodes], mark_unknown)
-
-    async def _probe_host(self, node_id: str, session_id: str) -> None:
-        """Extend a node's grace period if its host is up: its containers are still running."""
-        node = self._store.view().nodes.get(node_id)
-        async with self._probe_slots:
-            is_up = node is not None and await self._is_host_up(node.status.Addr)
-        if is_up:
-            log.info("session.machine_answers", node_id=node_id)
-            self._table.mark_host_alive(node_id, session_id)
-
-    async def _expire_sessions(self, group: asyncio.TaskGroup) -> None:
-        """Mark nodes as down when their sessions expire."""
-        while True:
-            disconnected, self._disconnected = self._disconnected, []
-            for node_id, session_id in disconnected:
-                if self._table.is_current(node_id, session_id):
-                    group.create_task(self._probe_host(node_id, session_id))
-            now_s = self._now_s()
-            self._table.suspect(self._unreachable_managers(), now_s)
-            await self._evict(self._table.expire(now_s, is_behind=self.load.meter.is_behind))
-            await self._sleep()
-
-    async def _evict(self, expired: Sequence[str]) -> None:
-        """Mark lost nodes as down, as fast as the rate limit allows; the others wait as unknown."""
-        for node_id in expired:
-            self._close_mailbox(node_id)
-            self._evictions.add(node_id)
-        due = self._evictions.pop_due(len(self._store.view().nodes), self._now_s())
-        for node_id in due:
-            log.warning("node.down", node_id=node_id)
-        await self._update_absent_nodes(due, mark_down)
-        if waiting := [node_id for node_id in expired if node_id in self._evictions]:
-            log.warning("nodes.lost", waiting=len(waiting))
-            await self._update_absent_nodes(waiting, mark_lost)
-
-    async def _sleep(self) -> None:
-        """Sleep until the next check. Only this time counts against the nodes."""
-        now_s, due_s = self._now_s(), self._table.next_expiry_s()
-        # A deadline in the past is that of an excused node.
-        until_due_s = math.inf if due_s is None or due_s < now_s else due_s - now_s
-        sleep_s = min(max(until_due_s, _MIN_SLEEP_S), _CHECK_INTERVAL_S)
-        self._node_clock.run_for(sleep_s, self._clock.now_s())
-        await self._clock.sleep(sleep_s)
-
-    async def _update_absent_nodes(
-        self, node_ids: Sequence[str], update: Callable[[Node], Node]
-    ) -> None:
-        """Update nodes, except for nodes that have a session when the transaction runs."""
-
-        def update_if_absent(node: Node) -> Node:
-            return node if self._table.has(node.id) else update(node)
-
-        if node_ids:
-            await self._store.batch(
-                partial(
-                    _change_nodes, node_ids[start : start + _NODES_PER_CHANGE], update_if_absent
-                )
-                for start in range(0, len(node_ids), _NODES_PER_CHANGE)
-            )
-
-
-def _change_nodes(node_ids: Sequence[str], update: Callable[[Node], Node], tx: Transaction) -> None:
-    for node_id in node_ids:
-        node = tx.nodes.get(node_id)
-        if node is not None and (updated := update(node)) is not node:
-            tx.nodes.update(updated)
 
 
 class _Mailbox(Wakeup):

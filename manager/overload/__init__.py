@@ -3,14 +3,14 @@
 Each part cuts one feedback loop, in which a delay causes more work:
 
     a late heartbeat marks a node down      core/node_clock.py     the leader's delay does not count
-    a late Raft heartbeat starts an         heartbeat_repeater.py  a thread repeats the last one
-      election
+    a busy leader is deposed                heartbeat_repeater.py  a thread repeats its heartbeats
     a burst of requests stalls the loop     admission.py           bounded queues, served in slices
     all agents register at once             core/cluster_size.py   they spread over a window
     many lost nodes restart many tasks      core/evictions.py      nodes go down at a limited rate
 
 `monitor.py` owns the queues, and measures how far the manager is behind (`core/lag.py`).
-`middleware.py` applies the queues to HTTP requests, by lane (`core/lanes.py`).
+`middleware.py` applies the queues to HTTP requests, by lane (`core/lanes.py`). `announce.py` and
+`core/findings.py` make overload visible, and `stop.py` bounds the time of a shutdown.
 
 Invariants:
 - A queue refuses work before any of it is done, and says when to try again.
