@@ -115,6 +115,7 @@ class _GrpcDispatcher:
             address=registration.address,
             manager_address=registration.manager_address,
             data_path_address=registration.data_path_address,
+            is_probe=registration.is_probe,
         )
         call = self._stub.Session(request)
         is_registered = False

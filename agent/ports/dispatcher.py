@@ -31,6 +31,7 @@ class SessionRequest(Struct, frozen=True, kw_only=True):
     address: str = ""
     manager_address: str = ""
     data_path_address: str = ""
+    is_probe: bool = False  # only asks for the leader
 
 
 class LeaderRedirect(Struct, frozen=True):

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Never
 
 import structlog
@@ -44,6 +44,7 @@ _JITTER = 0.2
 _HEARTBEAT_TIMEOUT_S = 120.0
 # While a heartbeat is unanswered, the agent asks other managers for the leader at these intervals.
 _LEADER_CHECK_BACKOFF = Backoff(initial_s=2.0, max_s=8.0, jitter=0)
+_LEADER_CHECK_TIMEOUT_S = 10.0
 _DESCRIPTION_CHECK_INTERVAL_S = 20.0
 # The wait for a session's first message doubles each time that a manager was too slow.
 _FIRST_MESSAGE_TIMEOUT = Backoff(initial_s=5.0, max_s=40.0, jitter=0)
@@ -261,20 +262,17 @@ class ManagerSession:
 
     async def _ask_for_leader(self, address: str) -> LeaderRedirect | None:
         """Return the leader that the manager at this address knows of; None without a response."""
-        request = await self._env.build_request(self._session_id)
+        request = replace(await self._env.build_request(self._session_id), is_probe=True)
         dispatcher = self._env.dispatchers.connect(
             self._env.dial_address(address), self._env.credentials()
         )
         try:
-            message = await _read_first(
-                dispatcher.session(request), _FIRST_MESSAGE_TIMEOUT.initial_s
-            )
-        except Overloaded:  # only a leader queues registrations
-            return LeaderRedirect("", address)
+            message = await _read_first(dispatcher.session(request), _LEADER_CHECK_TIMEOUT_S)
         except SkepError:
             return None
         finally:
             await dispatcher.close()
+        # A leader of an older release knows no probes, and answers with a session.
         return message if isinstance(message, LeaderRedirect) else LeaderRedirect("", address)
 
     async def _wait_for_new_description(self, request: SessionRequest) -> None:

@@ -73,7 +73,7 @@ class DispatcherService:
     ) -> AsyncIterator[SessionMessage]:
         """Register the caller's node, and send it session messages until the session ends."""
         sessions = self._get_sessions()
-        if sessions is None:
+        if sessions is None or request.is_probe:
             yield SessionMessage(leader=self._build_leader_redirect())
             return
         node_id = caller().node_id

@@ -13,6 +13,10 @@ MASS_FAILURE_COUNT = 3
 MASS_FAILURE_FRACTION = 0.25
 # Number of heartbeat periods after which a heartbeat is overdue.
 OVERDUE_PERIODS = 2
+# If a new leader awaits more nodes than this, some may be queued behind the others, or may have
+# backed off. They then have `CROWD_TIMEOUTS` heartbeat timeouts after each registration.
+CROWD_COUNT = 10
+CROWD_TIMEOUTS = 2
 
 
 class SessionTable:
@@ -64,7 +68,7 @@ class SessionTable:
 
     def register(self, node_id: str, session_id: str, now_s: float) -> None:
         """Start a node's session, replacing any earlier one."""
-        if node_id in self._awaited_since and len(self._awaited_since) > MASS_FAILURE_COUNT:
+        if node_id in self._awaited_since and len(self._awaited_since) > CROWD_COUNT:
             self._last_progress_s = now_s
         self.remove(node_id)
         self._session_ids[node_id] = session_id
@@ -144,7 +148,7 @@ class SessionTable:
         self._extend_on_mass_disconnect(now_s, is_behind=is_behind)
         self._extend_on_mass_timeout(now_s)
         cutoff_s = now_s - self._timeout_s
-        is_progressing = self._last_progress_s > cutoff_s
+        is_progressing = now_s < self._last_progress_s + self._timeout_s * CROWD_TIMEOUTS
         overdue = [
             *_list_expired_nodes(self._last_heartbeat, cutoff_s),
             *(() if is_progressing else _list_expired_nodes(self._awaited_since, cutoff_s)),

@@ -51,18 +51,20 @@ class ApiValue(_message.Message):
     def __init__(self, version: _Optional[int] = ..., msgpack: _Optional[bytes] = ...) -> None: ...
 
 class SessionRequest(_message.Message):
-    __slots__ = ("description", "previous_session_id", "address", "manager_address", "data_path_address")
+    __slots__ = ("description", "previous_session_id", "address", "manager_address", "data_path_address", "is_probe")
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     PREVIOUS_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     MANAGER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     DATA_PATH_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    IS_PROBE_FIELD_NUMBER: _ClassVar[int]
     description: ApiValue
     previous_session_id: str
     address: str
     manager_address: str
     data_path_address: str
-    def __init__(self, description: _Optional[_Union[ApiValue, _Mapping]] = ..., previous_session_id: _Optional[str] = ..., address: _Optional[str] = ..., manager_address: _Optional[str] = ..., data_path_address: _Optional[str] = ...) -> None: ...
+    is_probe: bool
+    def __init__(self, description: _Optional[_Union[ApiValue, _Mapping]] = ..., previous_session_id: _Optional[str] = ..., address: _Optional[str] = ..., manager_address: _Optional[str] = ..., data_path_address: _Optional[str] = ..., is_probe: _Optional[bool] = ...) -> None: ...
 
 class SessionMessage(_message.Message):
     __slots__ = ("leader", "session_id", "heartbeat_period_ms", "managers", "role", "root_certificates", "renew_certificate", "availability", "trust_policy", "has_access_policy", "reconnect_window_ms")

@@ -250,7 +250,7 @@ async def test_session_with_a_slow_leader_is_kept(harness: SessionHarness) -> No
         harness.managers[TWO].messages.put_nowait(LeaderRedirect("m1", ONE))
         await _advance(harness, 8)
 
-    assert len(harness.managers[TWO].registrations) == 9
+    assert [request.is_probe for request in harness.managers[TWO].registrations] == [True] * 9
     assert (len(harness.managers[ONE].registrations), harness.losses) == (1, [])
 
 

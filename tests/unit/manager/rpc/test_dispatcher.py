@@ -63,6 +63,18 @@ def _session(
     return dispatcher.Session(SessionRequest(**{"description": DESCRIPTION, **request}), call)
 
 
+async def test_probe_names_the_leader_and_registers_nothing() -> None:
+    async with small_cluster(workers=1) as cluster:
+        sessions = AgentSessions("m1", cluster.store, FakeClock())
+        leader = WeightedPeer("m1", "10.0.0.1:2377", 1)
+        dispatcher = DispatcherService(lambda: sessions, lambda: None, lambda: leader)
+        _call_as("w1")
+
+        message = await _first(_session(dispatcher, context(), is_probe=True))
+
+        assert (message.leader.address, len(sessions)) == (leader.address, 0)
+
+
 async def test_session_registers_the_callers_node() -> None:
     async with small_cluster(workers=1) as cluster:
         dispatcher, _ = _create_dispatcher(cluster)

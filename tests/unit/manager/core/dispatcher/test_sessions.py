@@ -33,7 +33,7 @@ def test_excused_node_expires_when_its_excuse_ends() -> None:
 
 def test_awaited_nodes_do_not_expire_while_others_still_register() -> None:
     sessions = _table()
-    nodes = [f"n{number}" for number in range(10)]
+    nodes = [f"n{number}" for number in range(16)]
     for node in nodes:
         sessions.wait_for(node, 0)
 
@@ -42,8 +42,8 @@ def test_awaited_nodes_do_not_expire_while_others_still_register() -> None:
         sessions.register(node, "s", turn * 10)
         sessions.remove(node)
 
-    assert sessions.expire(74) == []
-    assert sessions.expire(75) == nodes[6:]
+    assert sessions.expire(89) == []
+    assert sessions.expire(90) == nodes[6:]
 
 
 def test_node_is_down_after_three_missed_heartbeats() -> None:
