@@ -99,7 +99,7 @@ class GatewayAllocator:
         }
         retry_node_ids = node_ids & self._retry_nodes
         self._retry_nodes -= retry_node_ids
-        time_slice = TimeSlice()
+        time_slice = TimeSlice(now_s=self._clock.now_s)
         changes: list[Callable[[Transaction], None]] = []
         for node in filter(None, map(view.nodes.get, sorted(node_ids))):
             attachments = list(

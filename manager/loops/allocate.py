@@ -114,7 +114,7 @@ class AllocateLoop:
 
     async def _rebuild(self, view: View) -> None:
         """Record all allocations, and enqueue the objects that lack one."""
-        time_slice = TimeSlice()
+        time_slice = TimeSlice(now_s=self._clock.now_s)
         allocation = self._allocation = Allocation()
         self._service_errors, self._node_errors = {}, {}
         for network in view.networks:
@@ -201,7 +201,7 @@ class AllocateLoop:
 
     async def _plan_node_changes(self, ids: Iterable[str]) -> list[Callable[[Transaction], None]]:
         """Return the changes that store each node's addresses, or the reason why it has none."""
-        view, time_slice = self._store.view(), TimeSlice()
+        view, time_slice = self._store.view(), TimeSlice(now_s=self._clock.now_s)
         changes = []
         for node in filter(None, map(view.nodes.get, ids)):
             await time_slice.yield_if_over()

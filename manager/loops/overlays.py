@@ -106,8 +106,9 @@ class OverlayLoop:
         is_deleted = event.action is Action.REMOVE
         match event.object:
             case Task() as task:
-                dirty = find_dirty_for_task(event.old, task, is_deleted=is_deleted)
-                self._enqueue(dirty, task.node_id)
+                if task.networks:
+                    dirty = find_dirty_for_task(event.old, task, is_deleted=is_deleted)
+                    self._enqueue(dirty, task.node_id)
                 return
             case Service() as service:
                 for version in filter(None, (event.old, service)):
@@ -244,7 +245,7 @@ class OverlayLoop:
 
     async def _refresh(self, current: _Round) -> set[str]:
         """Update the networks and the subscriptions; return the nodes that may have news."""
-        view, time_slice = self._store.view(), TimeSlice()
+        view, time_slice = self._store.view(), TimeSlice(now_s=self._clock.now_s)
         if current.is_resync:
             for network_id, feeds in self._networks.feeds.items():
                 current.dirty[network_id].add(feeds.list_ids())

@@ -58,13 +58,13 @@ def find_dirty_for_task(
 
     For a deleted task, pass its last version.
     """
-    if not task.networks:  # a task never loses its networks
-        return {}
     network_ids = {
         network.network_id
         for network in task.networks
         if network.network_id not in NODE_LOCAL_NETWORKS
     }
+    if not network_ids:  # a task never loses its networks
+        return {}
     before, after = (
         _overlay_fields(task if is_deleted else old),
         _overlay_fields(None if is_deleted else task),
@@ -130,7 +130,7 @@ def find_all_dirty(view: View, ingress_id: str) -> Iterator[dict[str, DirtySet]]
         for network_id, member_id, _ in _list_node_members(node):
             yield {network_id: DirtySet(node_members={member_id})}
     for task in view.tasks.scan():
-        yield find_dirty_for_task(None, task)
+        yield find_dirty_for_task(None, task) if task.networks else {}
 
 
 def _overlay_fields(task: Task | None) -> tuple[object, ...]:
