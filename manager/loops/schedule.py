@@ -81,7 +81,7 @@ class ScheduleLoop:
         match event.object:
             case Task() as task:
                 if is_deleted:
-                    self._scheduler.remove_task(task.id)
+                    self._scheduler.remove_task(task)
                 elif not holds_same_resources(event.old, task):
                     self._set_task(task, event.time_ns)
             case Node() as node if is_deleted:
@@ -154,7 +154,7 @@ class ScheduleLoop:
         service = view.services.find(name=claim.service_name)
         for task in view.tasks.by(slot=slot_key(service.id, claim.slot)) if service else ():
             if task.status.State is TaskState.PENDING:
-                self._scheduler.remove_task(task.id)
+                self._scheduler.remove_task(task)
                 self._set_task(task, self._now_ns())
 
     def _tasks_in_slot(self, task: Task) -> list[Task]:
@@ -172,10 +172,7 @@ class ScheduleLoop:
         )
         view = self._store.view()
         for task_id in (stale_id for chunk in stale_ids for stale_id in chunk):
-            task = view.tasks.get(task_id)
-            if task is None:
-                self._scheduler.remove_task(task_id)
-            else:
+            if (task := view.tasks.get(task_id)) is not None:  # else its event releases it
                 self._scheduler.undo_decision(pin_to_claim(view, task))
 
 

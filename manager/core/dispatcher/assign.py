@@ -26,6 +26,7 @@ from api.types.tasks import TaskSpec, TaskState
 from api.wire_version import VERSION
 from manager.core.cluster_network import find_network, network_to_api
 from manager.core.image_registry import get_registry
+from manager.core.interner import Interner
 from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
@@ -61,6 +62,9 @@ class _SentTask(Struct, frozen=True, gc=False):
     reload_number: int
     has_ended: bool
     missing_ids: Sequence[str] = ()  # of the secrets whose drivers have not answered yet
+
+
+_sent_tasks: Interner[_SentTask] = Interner()
 
 
 class NodeAssignments:
@@ -101,7 +105,7 @@ class NodeAssignments:
             self._count_dependencies(old, -1, old_counts)
             self._count_dependencies(new, 1, old_counts)
             if task is not None and new is not None:
-                self._sent[task_id] = new
+                self._sent[task_id] = _intern(new)
                 if old is None or _needs_resend(old, new):
                     items.append(_to_assigned_task(task, services.get(task.service_id), view))
             elif old is not None:
@@ -187,6 +191,14 @@ def _to_sent_task(task: Task, missing_ids: Sequence[str] = ()) -> _SentTask:
         task.status.State > TaskState.RUNNING,
         missing_ids,
     )
+
+
+def _intern(sent: _SentTask) -> _SentTask:
+    """Return an equal record that other tasks share. Tasks with addresses have their own."""
+    if sent.networks or sent.missing_ids:
+        return sent
+    key = (id(sent.spec), id(sent.ports), sent.desired_state, sent.reload_number, sent.has_ended)
+    return _sent_tasks.intern(key, sent)
 
 
 def _list_dependencies(sent: _SentTask) -> list[AssignmentKey]:

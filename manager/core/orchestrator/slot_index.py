@@ -72,6 +72,7 @@ class SlotIndex:
             self.changed.add(key)
         elif task.status.State is TaskState.RUNNING:
             self._omitted.starting.remove(key)
+            self._omitted.starting = self._omitted.starting or set()  # frees an emptied table
             self._omitted.filled[key] = task.node_id
         return is_progress
 

@@ -24,7 +24,8 @@ class ClusterView:
     def __init__(self) -> None:
         self._infos: dict[str, NodeInfo] = {}
         self._last_order = 0
-        self._info_by_task: dict[str, NodeInfo] = {}
+        # The nodes of the placed tasks that the store does not show on them yet.
+        self._unconfirmed: dict[str, NodeInfo] = {}
         self._by_service: dict[str, dict[NodeInfo, int]] = {}
         self._by_failure: dict[ServiceVersion, set[NodeInfo]] = {}
         # The number of each node's last change, in ascending order.
@@ -60,32 +61,33 @@ class ClusterView:
 
     def remove_node(self, node_id: str) -> None:
         """Remove a node and its tasks."""
-        info = self._infos.pop(node_id, None)
+        info = self._infos.get(node_id)
         if info is None:
             return
         for task_id in info.task_ids():
-            self.release_task(task_id)
+            self.release_task(task_id, node_id)
         for failing in self._by_failure.values():
             failing.discard(info)
-        del self._changes[info]
+        del self._infos[node_id], self._changes[info]
         self._node_trees.clear()
 
     def add_task(self, task: Task, requirements: Requirements) -> None:
         """Add or update a task on its node."""
+        self._unconfirmed.pop(task.id, None)
         info = self._infos.get(task.node_id)
         if info is None or info.has_task(task, requirements):
             return
         info.add(task, requirements)
-        self.record_assignment(task.service_id, task.id, task.node_id)
+        self._recount(task.service_id, info)
 
     def record_assignment(self, service_id: str, task_id: str, node_id: str) -> None:
         """Index a task that `NodeInfo.assign` has already added to its node."""
-        info = self._info_by_task[task_id] = self._infos[node_id]
+        info = self._unconfirmed[task_id] = self._infos[node_id]
         self._recount(service_id, info)
 
-    def release_task(self, task_id: str) -> bool:
-        """Release a task's resources; return False if it held none."""
-        info = self._info_by_task.pop(task_id, None)
+    def release_task(self, task_id: str, node_id: str) -> bool:
+        """Release a task's resources; return False if it held none. `node_id` may be ""."""
+        info = self._unconfirmed.pop(task_id, None) or self._infos.get(node_id)
         if info is None or (requirements := info.remove(task_id)) is None:
             return False
         self._recount(requirements.service_id, info)

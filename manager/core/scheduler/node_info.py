@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from msgspec import Struct
+
 from api.types.resources import GenericResource
 from api.types.tasks import TaskState
+from manager.core.interner import Interner
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.requirements import HostPort, Requirements, ServiceVersion
@@ -66,7 +69,7 @@ class NodeInfo:
     def assign(self, task_id: str, requirements: Requirements) -> list[GenericResource]:
         """Add a newly placed task; return its generic resources."""
         generic_resources = self.free.claim(requirements.reservation)
-        self._add_record(task_id, _TaskRecord(requirements, generic_resources))
+        self._add_record(task_id, _build_record(requirements, generic_resources, is_active=True))
         return generic_resources
 
     def has_task(self, task: Task, requirements: Requirements) -> bool:
@@ -83,8 +86,8 @@ class NodeInfo:
         """Add or update a task."""
         self.remove(task.id)
         self.free.reclaim(requirements.reservation, task.generic_resources)
-        record = _TaskRecord(requirements, task.generic_resources)
-        record.is_active = task.desired_state <= TaskState.COMPLETE
+        is_active = task.desired_state <= TaskState.COMPLETE
+        record = _build_record(requirements, task.generic_resources, is_active=is_active)
         self._add_record(task.id, record)
 
     def remove(self, task_id: str) -> Requirements | None:
@@ -146,14 +149,20 @@ class NodeInfo:
                 del self.ports[port]
 
 
-class _TaskRecord:
+class _TaskRecord(Struct, frozen=True, gc=False):
     """A task on a node: its requirements, its generic resources, and whether it should run."""
 
-    __slots__ = ("generic_resources", "is_active", "requirements")
+    requirements: Requirements
+    generic_resources: list[GenericResource]
+    is_active: bool
 
-    def __init__(
-        self, requirements: Requirements, generic_resources: list[GenericResource]
-    ) -> None:
-        self.requirements = requirements
-        self.generic_resources = generic_resources
-        self.is_active = True
+
+_records: Interner[_TaskRecord] = Interner()
+
+
+def _build_record(
+    requirements: Requirements, generic_resources: list[GenericResource], *, is_active: bool
+) -> _TaskRecord:
+    """Return a record, which tasks without generic resources share."""
+    record = _TaskRecord(requirements, generic_resources, is_active)
+    return record if generic_resources else _records.intern((id(requirements), is_active), record)

@@ -112,19 +112,19 @@ class Scheduler:
         """
         state, version = task.status.State, (task.service_id, task.spec_version)
         if state is TaskState.PENDING and task.desired_state <= TaskState.COMPLETE:
-            self._release(task.id)
+            self._release(task)
             self._pending.add(task)
             return
         self._pending.remove(task.id)
         if task.node_id and TaskState.PENDING.rank < state.rank <= TaskState.RUNNING.rank:
             self._view.add_task(task, self._get_requirements(task))
-        elif self._release(task.id) and state in _FAILED_STATES:
+        elif self._release(task) and state in _FAILED_STATES:
             self._view.record_failure(task.node_id, version, now_ns)
 
-    def remove_task(self, task_id: str) -> None:
+    def remove_task(self, task: Task) -> None:
         """Remove a deleted task."""
-        self._pending.remove(task_id)
-        self._release(task_id)
+        self._pending.remove(task.id)
+        self._release(task)
 
     def undo_decision(self, task: Task) -> None:
         """Undo a decision that was not committed; `task` is the current object."""
@@ -271,9 +271,9 @@ class Scheduler:
     def _request_retry(self) -> None:
         self._is_retry_due = self._pending.has_unschedulable
 
-    def _release(self, task_id: str) -> bool:
+    def _release(self, task: Task) -> bool:
         """Release a task's resources; return False if it held none."""
-        if not self._view.release_task(task_id):
+        if not self._view.release_task(task.id, task.node_id):
             return False
         self._request_retry()
         return True

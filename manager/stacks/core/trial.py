@@ -166,7 +166,7 @@ class _Trial:
     def release(self, tasks: Iterable[Task]) -> None:
         """Free the resources of tasks."""
         for task in tasks:
-            self._scheduler.remove_task(task.id)
+            self._scheduler.remove_task(task)
 
     def place(self, tasks: Iterable[Task]) -> None:
         """Schedule tasks, and count those that find no node."""
@@ -183,4 +183,4 @@ class _Trial:
             task = by_id[task_id]
             counts = self.unplaced.setdefault(task.service_id, Counter())
             counts[explain_pending(self._tx, task, reason)] += 1
-            self._scheduler.remove_task(task_id)
+            self._scheduler.remove_task(task)

@@ -15,6 +15,7 @@ from api.types.objects import Driver
 from api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
 from api.wire_version import version_plugins
 from manager.core.objects.node import Node
+from manager.core.objects.task import Task
 from manager.core.scheduler.node_info import FAILURE_WINDOW_NS, MAX_FAILURES
 from manager.core.scheduler.place import CONFIRMED_MESSAGE, Assignment, Unschedulable
 from manager.core.scheduler.recheck import DecisionValidator
@@ -451,7 +452,7 @@ def test_removing_a_placed_task_frees_its_resources() -> None:
 
     (placed,) = assigned_nodes(decisions)
     (other,) = reasons(decisions)
-    scheduler.remove_task(placed)
+    scheduler.remove_task(Task(id=placed))
 
     assert {other: "a"} == assigned_nodes(decide(scheduler))
 

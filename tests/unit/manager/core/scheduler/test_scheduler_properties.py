@@ -168,7 +168,7 @@ class SchedulerModel(RuleBasedStateMachine):
             expected = self._best(version[0], cpus)
             assert expected == assigned.get(task.id)
             if expected is None:
-                self.scheduler.remove_task(task.id)
+                self.scheduler.remove_task(task)
                 continue
             placed = with_state(task, TaskState.RUNNING, node_id=expected)
             self.running[task.id] = placed

@@ -1,0 +1,26 @@
+"""Share one value among the many tasks of a service, to save memory."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from typing import Generic, TypeVar
+
+T = TypeVar("T")
+
+_MAX_VALUES = 1024
+
+
+class Interner(Generic[T]):
+    """Returns the first value that was given for a key. It forgets all values when it is full.
+
+    A key may contain the `id` of an object that its value refers to, and so keeps alive.
+    """
+
+    def __init__(self) -> None:
+        self._values: dict[Hashable, T] = {}
+
+    def intern(self, key: Hashable, value: T) -> T:
+        """Return `value`, or an earlier value with the same key."""
+        if len(self._values) >= _MAX_VALUES:
+            self._values.clear()
+        return self._values.setdefault(key, value)
