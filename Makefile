@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
+.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -112,6 +112,10 @@ bench-swarm: environment ## measure services beside others, and the managers alo
 	if [ -z "$(ARGS)" ] && [ $$missed -le 1 ]; then \
 		$(BIN)/python -m bench.swarm_control || missed=1; \
 	fi; exit $$missed
+
+bench-footprint: test-environment ## measure the memory and start times of a node; ARGS=--help
+	@packaging/other_builders.sh docker-newest
+	$(BIN)/python -m bench.footprint $(ARGS)
 
 bench-scale: environment ## measure the managers with up to 10,000 simulated agents; ARGS=--help
 	$(BIN)/python -m bench.scale $(ARGS)

@@ -174,6 +174,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         describe=describe_node,
         new_node=new_node,
         remove_tasks=remove_tasks,
+        launch_early=launcher.launch_early,
     )
     app.state.swarm_env = env
     proxy_env = ManagerProxyEnv(

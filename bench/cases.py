@@ -250,7 +250,7 @@ RUN_CASES = [
 ]
 RESTART_CASES = [Case("inspect after a restart", "ms", "lower", 1.0, _inspect_after_restart, 3)]
 MEMORY_CASES = [
-    Case("memory of the daemon", "MB", "lower", 1.0, _memory_daemon, 1),
+    Case("memory of the daemon", "MB", "lower", 0.5, _memory_daemon, 1),
     Case("memory per container", "MB", "lower", 0.15, _memory_container, 3),
 ]
 READ_CASES = [

@@ -27,7 +27,7 @@ from tests.integration.node.images import (
     make_layer,
 )
 
-_LIBRARIES = "import gc; gc.disable(); import fastapi, sqlalchemy, structlog, uvicorn"
+_LIBRARIES = "import gc; gc.disable(); import starlette.responses, structlog, uvicorn"
 
 
 def main() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 import msgspec
@@ -53,6 +53,7 @@ class SubprocessLauncher:
         audit_dir: Path | None = None,
     ) -> None:
         self._has_auto_unlock = auto_unlock is not None
+        self._early: dict[ManagerArguments, ManagerProcess] = {}
         self._common_flags = (
             *("--socket", str(socket)),
             *("--log-level", log_level),
@@ -61,8 +62,20 @@ class SubprocessLauncher:
             *(("--auto-unlock", msgspec.json.encode(auto_unlock).decode()) if auto_unlock else ()),
         )
 
+    @asynccontextmanager
+    async def launch_early(self, arguments: ManagerArguments) -> AsyncIterator[None]:
+        """Start a manager for a call of `launch` within the block; stop it if there is none."""
+        self._early[arguments] = await self.launch(arguments)
+        try:
+            yield
+        finally:
+            if unclaimed := self._early.pop(arguments, None):
+                await unclaimed.stop()
+
     async def launch(self, arguments: ManagerArguments) -> ManagerProcess:
-        """Start a manager."""
+        """Start a manager, unless `launch_early` has done so with the same arguments."""
+        if early := self._early.pop(arguments, None):
+            return early
         try:
             process = await asyncio.create_subprocess_exec(
                 *("setpriv", "--pdeathsig", "SIGTERM", "--"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -11,6 +12,7 @@ from agent.core.addresses import HostInterfaces
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import SwarmStatus
 from agent.ports.manager_api import LocalManagerClient
+from agent.ports.manager_process import ManagerArguments
 from agent.ports.node_file import NodeFile
 from api.types.nodes import NodeDescription
 from process.clock import Clock
@@ -54,6 +56,7 @@ class SwarmEnv:
     new_node:            creates a node from a saved state.
     remove_tasks:        removes the containers of the node with this id (of all nodes for ""),
                          and the swarm's other resources; failures are logged.
+    launch_early:        starts a manager now, for a node that asks for it within the block.
     join_timeout_s:      how long a client waits for a join.
     manager_timeout_s:   how long a client waits for a new swarm, or for the local manager.
     recovery_timeout_s:  how long a client waits until a manager has read a backup or its Raft log.
@@ -68,6 +71,7 @@ class SwarmEnv:
     describe: Callable[[], Awaitable[NodeDescription]]
     new_node: Callable[[SavedNodeState], Awaitable[SwarmNode]]
     remove_tasks: Callable[[str], Awaitable[None]]
+    launch_early: Callable[[ManagerArguments], AbstractAsyncContextManager[object]] = nullcontext
     join_timeout_s: float = 20.0
     manager_timeout_s: float = 60.0
     recovery_timeout_s: float = 600.0

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from agent.core.addresses import NodeAddresses, choose_addresses
 from agent.core.node_state import SavedNodeState, initial_state
+from agent.ports.manager_process import ManagerArguments
 from agent.swarm.bootstrap import CreateSwarm, ResumeSwarm
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import discard_node
-from agent.swarm.node import SwarmNode
 from api.errors import SkepError, Unavailable
 from api.swarm_errors import AlreadyInSwarm, NotManager
 from api.types.nodes import NodeDescription
 from api.types.swarm import SwarmInitRequest
+
+if TYPE_CHECKING:  # `new_node` loads it, while the manager starts
+    from agent.swarm.node import SwarmNode
 
 
 class InitTimedOut(Unavailable):
@@ -67,16 +71,33 @@ async def init(
             BackupKey=backup_key,
         )
         await env.file.clear_leftovers()
-        node = await env.new_node(initial_state(addresses))
-        env.membership.error = ""
-        env.membership.node = node
-        node.start(CreateSwarm(msgspec.json.encode(init_input)))
-        try:
-            await _wait_ready(node, env.recovery_timeout_s if backup else env.manager_timeout_s)
-        except BaseException:
-            await discard_node(env, node)
-            raise
-        return node.node_id
+        timeout_s = env.recovery_timeout_s if backup else env.manager_timeout_s
+        mode = CreateSwarm(msgspec.json.encode(init_input))
+        return await _create_swarm(env, initial_state(addresses), mode, timeout_s)
+
+
+async def _create_swarm(
+    env: SwarmEnv, state: SavedNodeState, mode: CreateSwarm, timeout_s: float
+) -> str:
+    arguments = ManagerArguments(
+        state_dir=env.file.directory,
+        listen=state.listen,
+        advertise=state.advertise,
+        init=mode.init_json,
+    )
+    node = None
+    try:
+        # The manager loads its modules while the daemon loads those of the node.
+        async with env.launch_early(arguments):
+            node = await env.new_node(state)
+            env.membership.error = ""
+            env.membership.node = node
+            node.start(mode)
+            await _wait_ready(node, timeout_s)
+    except BaseException:
+        await (env.file.clear() if node is None else discard_node(env, node))
+        raise
+    return node.node_id
 
 
 async def _wait_ready(node: SwarmNode, timeout_s: float) -> None:

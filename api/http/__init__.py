@@ -1,1 +1,1 @@
-"""FastAPI on uvicorn, with connection hijacking, streams and Docker's error bodies."""
+"""The HTTP server on uvicorn, with connection hijacking, streams and Docker's error bodies."""

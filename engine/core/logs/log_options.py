@@ -173,7 +173,8 @@ def _check_mode(options: Mapping[str, str]) -> None:
 
 def _check_pattern(pattern: str) -> None:
     try:
-        compile_pattern(pattern)
+        if pattern:  # the default needs no check, and would load RE2
+            compile_pattern(pattern)
     except InvalidArgument as error:
         raise InvalidLogOption(error.message) from error
 
