@@ -131,8 +131,7 @@ class Connection(ABC, Generic[CallT]):
         self._timer.cancel()
         self.loop.remove_reader(self.socket.fileno())
         self.socket.close()
-        calls, self.http2.streams = self.http2.streams, {}
-        for call in calls.values():
+        for call in self.http2.close():
             call.on_connection_lost(reason)
         self.on_closed(reason)
 

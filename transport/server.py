@@ -199,7 +199,8 @@ class ServerCall(Call):
         try:
             await self._run_handler()
         except SkepError as error:
-            self._finish(error)
+            # A stored error and its traceback form a cycle, which would keep the connection.
+            self._finish(error.with_traceback(None))
         except DecodeError:
             self._finish(InvalidArgument(f"a request of {self.path} is malformed"))
         except asyncio.CancelledError:

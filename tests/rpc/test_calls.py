@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import weakref
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from typing import Any
@@ -222,7 +224,7 @@ async def test_stopping_server_finishes_the_calls_in_progress(service, connect):
             pending = asyncio.ensure_future(call(channel, "wait", b""))
             await service.is_waiting.wait()
             stopping = asyncio.create_task(stack.aclose())
-            await until(lambda: all(each.http2.is_going_away for each in server.connections))
+            await until(lambda: next(iter(server.connections)).http2.is_going_away)
 
             service.may_return.set()
 
@@ -267,3 +269,19 @@ async def test_channel_refuses_a_server_of_another_cluster(service):
     async with serve_on_loopback(build_server(service)) as address:
         with pytest.raises(NotConnected, match="certificate is invalid"):
             await call(open_manager_channel(address, new_manager_credentials()), "echo", b"")
+
+
+async def test_closed_connection_is_freed_without_the_garbage_collector(service):
+    """A manager freezes its live objects, so the collector would never free their cycles."""
+    server = build_server(service)
+    async with serve_on_loopback(server) as address:
+        async with open_manager_channel(address, CREDENTIALS) as channel:
+            await call(channel, "echo", b"", timeout=60)
+            await call(channel, "count").write(b"")
+            await anext(call(channel, "fail", b""))
+            (tls_socket,) = (weakref.ref(connection.socket) for connection in server.connections)
+            gc.disable()
+        try:
+            await until(lambda: tls_socket() is None)
+        finally:
+            gc.enable()

@@ -228,6 +228,11 @@ class Http2Connection(Generic[StreamT]):
         payload = last_id.to_bytes(4) + code.to_bytes(4) + reason.encode()
         self._send_frame(frames.GOAWAY, 0, 0, payload)
 
+    def close(self) -> Iterable[StreamT]:
+        """Drop all references to the application, and return the streams that were open."""
+        streams, self.streams, self._accept_stream = self.streams, {}, None
+        return streams.values()
+
     def _strip_preface(self, data: bytes) -> bytes:
         start = data[: len(self._missing_preface)]
         if not self._missing_preface.startswith(start):
