@@ -85,16 +85,14 @@ def _install_hooks(path: str) -> None:
 
 
 def _count_calls(count_step: Callable[..., None]) -> None:
-    from sqlalchemy import Engine, event  # noqa: PLC0415  (after the tests' own imports)
-
-    from agent.overlay.sync import OverlaySync  # noqa: PLC0415
+    from agent.overlay.sync import OverlaySync  # noqa: PLC0415  (after the tests' own imports)
+    from engine.adapters.database import DatabaseRecords  # noqa: PLC0415
     from engine.adapters.network import netns  # noqa: PLC0415
     from engine.adapters.network.netlink_socket import NetlinkSocket  # noqa: PLC0415
     from engine.adapters.network.nftables import NftContext  # noqa: PLC0415
 
-    event.listen(Engine, "commit", count_step)
     for owner, name in (
-        (NetlinkSocket, "send"), (NftContext, "run"),
+        (NetlinkSocket, "send"), (NftContext, "run"), (DatabaseRecords, "_commit"),
         (netns, "mount"), (netns, "detach"),
     ):  # fmt: skip
         setattr(owner, name, _with_step(getattr(owner, name), count_step))
