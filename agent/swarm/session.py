@@ -11,10 +11,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Never
 
 import structlog
+from msgspec.structs import replace
 
 from agent.core.peers import ManagerPeers
 from agent.ports.dispatcher import (
