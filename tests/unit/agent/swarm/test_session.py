@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 import pytest
-from msgspec.structs import replace
 
 from agent.core.peers import ManagerPeers
 from agent.ports.dispatcher import LeaderRedirect, SessionMessage, SessionRequest
