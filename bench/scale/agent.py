@@ -11,7 +11,7 @@ import asyncio
 import random
 import time
 from collections.abc import Coroutine
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import msgspec
@@ -78,6 +78,7 @@ class Shared:
     counts: Counts
     uses_grpcio: bool = False
     sends_samples: bool = True
+    connect_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
 class SimulatedAgent:
@@ -122,6 +123,10 @@ class SimulatedAgent:
         return self._newest_channel
 
     async def _build_request(self, previous_session_id: str) -> SessionRequest:
+        # Agents connect as fast as this process can follow. All at once, they would time out
+        # waiting for each other, which separate hosts never do.
+        async with self._shared.connect_lock:
+            await asyncio.sleep(0)
         description = NodeDescription(
             Hostname=f"node{self._number}",
             Platform=Platform("x86_64", "linux"),
