@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from api.access.control import AccessControl
+from api.errors import Overloaded
 from api.swarm_errors import NoLeader
 from manager.adapters.keys import Keys
 from manager.consensus.consensus import Consensus
@@ -109,7 +110,7 @@ class AutolockWatcher:
         while True:
             try:
                 await self._consensus.read_barrier()
-            except NoLeader:
+            except (NoLeader, Overloaded):  # a manager that loads a large snapshot is slow
                 await self._clock.sleep(_RETRY_INTERVAL_S)
             else:
                 return
