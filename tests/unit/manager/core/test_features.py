@@ -85,7 +85,7 @@ def test_every_write_route_after_the_first_release_has_a_row():
         re.sub(r"\{.*?\}", "x", route.path)
         for module in (*ROUTES, *LAZY_ROUTES)
         for route in module.router.routes
-        if route.methods - {"GET", "HEAD"}
+        if {*route.methods} - {"GET", "HEAD"}
     }
     added = {path for path in paths if not FIRST_ROUTES.fullmatch(path)}
 
