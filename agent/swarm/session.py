@@ -143,7 +143,8 @@ class ManagerSession:
             if address is None:
                 await self._back_off()
                 continue
-            tried = [*tried[-len(self.peers.entries) :], address]
+            # Remember all managers but one, so that a dead one is never tried twice in a row.
+            tried = [*tried, address][-max(len(self.peers.entries) - 1, 1) :]
             try:
                 redirect = await self._connect(address)
             except SkepError as error:

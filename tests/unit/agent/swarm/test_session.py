@@ -218,6 +218,17 @@ async def _advance(harness: SessionHarness, seconds: float) -> None:
     await _let_run()
 
 
+async def test_failing_managers_are_tried_in_turn(harness: SessionHarness) -> None:
+    for manager in harness.managers.values():
+        for _ in range(4):
+            manager.messages.put_nowait(Unavailable("gone"))
+
+    for _ in range(5):
+        await _advance(harness, 8)
+
+    assert harness.dispatchers.tried == [ONE, TWO] * 3
+
+
 async def test_refused_registration_waits_and_keeps_its_connection(harness: SessionHarness) -> None:
     harness.managers[ONE].messages.put_nowait(Overloaded("too many registrations", 7))
 
