@@ -11,5 +11,6 @@ PACKAGES = (
     "protos",
     "registry",
     "signatures",
+    "transport",
     "vault",
 )

@@ -36,6 +36,7 @@ _SKEP_PACKAGES = (
     "pki",
     "registry",
     "signatures",
+    "transport",
     "vault",
 )
 

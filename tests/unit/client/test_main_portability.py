@@ -26,6 +26,7 @@ _NODE_MODULES = (
     "protos",
     "registry",
     "signatures",
+    "transport",
     "vault",
 )
 _SLOW_MODULES = {"asyncio", "yaml", "api.templates.execute", "subprocess", "importlib.metadata"}
