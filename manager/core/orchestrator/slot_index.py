@@ -39,6 +39,7 @@ class SlotIndex:
     def __init__(self, service: Service, keys: Iterable[SlotKey]) -> None:
         self.changed = set(keys)
         self._spec = service.spec
+        self._is_removed = service.is_removed
         self._update = get_running_update(service)
         self._omitted = OmittedSlots()
         self._is_in_use = False
@@ -50,6 +51,8 @@ class SlotIndex:
 
     def is_valid_for(self, service: Service) -> bool:
         """Return whether the classes hold for a version of the service; scaling keeps them."""
+        if service.is_removed is not self._is_removed:
+            return False
         spec = service.spec
         has_same_spec = spec is self._spec or replace(spec, Mode=self._spec.Mode) == self._spec
         return has_same_spec and get_running_update(service) == self._update
@@ -138,7 +141,7 @@ def _try_omit_empty(
 ) -> bool:
     """Omit a slot without a runnable task, unless it has finished or has tasks to remove."""
     node = draft.nodes.get(key) if isinstance(key, str) else None
-    if node is None:
+    if node is None or draft.service.is_removed:
         return all(task.desired_state >= TaskState.REMOVE for task in tasks)
     if any(is_finished(task, draft.now_ns) for task in tasks):
         return False

@@ -141,3 +141,19 @@ async def test_large_service_is_updated_and_removed_across_leaders(large: LargeC
     assert old_ids.isdisjoint(task.id for task in running)
     await remove_service(cluster.cluster.env, service_id)
     await large.settle(lambda: service_id not in cluster.store.view().services)
+
+
+async def test_removed_global_service_loses_its_history_on_a_drained_node(
+    large: LargeCluster,
+) -> None:
+    cluster = large.cluster
+    agent_id = await cluster.create(replace(spec(GLOBAL), Name="agent"))
+    await large.settle(lambda: len(cluster.running(agent_id)) == NODES)
+    await cluster.cluster.change_node(
+        "w1", lambda node: replace(node, spec=replace(node.spec, Availability="drain"))
+    )
+    await large.settle(lambda: len(cluster.running(agent_id)) == NODES - 1)
+
+    await remove_service(cluster.cluster.env, agent_id)
+
+    await large.settle(lambda: agent_id not in cluster.store.view().services)

@@ -30,7 +30,7 @@ class IndexCheck:
         """Assert that the index leads to the `expected` plan, which was made from all tasks."""
         service = view.service
         is_special = service.job or view.rollout or view.aborted_ns or view.should_rebalance
-        if is_special or service.is_removed:
+        if is_special or (service.is_removed and not view.tasks):
             self._index = None
             return
         if self._index is None or not self._index.is_valid_for(service):
