@@ -2,13 +2,14 @@
 
 Thousands share the machine with the managers under test, so they decode only a task's ID and
 desired state, and report each task once, when it runs or has stopped. For the same reason they use
-the managers' gRPC client, unless `uses_grpcio` is set.
+the managers' gRPC client and do not verify a manager's certificate, unless `uses_grpcio` is set.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
+import ssl
 import time
 from collections.abc import Coroutine
 from dataclasses import dataclass, field
@@ -28,7 +29,8 @@ from api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from api.wire_version import version_plugins
 from pki.certificates import MANAGER_NAME
 from pki.channels import PING_INTERVAL_S, Credentials, open_channel
-from pki.ssl_context import build_client_context
+from pki.ssl_context import load_credentials
+from pki.tls_info import tls_info
 from process.clock import SystemClock
 from protos.errors import translate_rpc_errors
 from protos.skep.v1 import dispatcher_pb2 as wire
@@ -88,8 +90,8 @@ class SimulatedAgent:
         self._number = number
         self._peers = ManagerPeers().with_address("", address)
         self._credentials = credentials
-        self._tls_context = build_client_context(credentials)
-        self._tls_context.set_ecdh_curve("X25519")  # the key exchange of a real agent
+        self._tls_context = _build_tls_context(credentials)
+        self._tls_info = tls_info(credentials.roots)
         self._shared = shared
         self._running: set[str] = set()
         # Whether each task with an unreported change should run.
@@ -132,6 +134,7 @@ class SimulatedAgent:
             Platform=Platform("x86_64", "linux"),
             Resources=ResourceObject(NanoCPUs=8 * 10**9, MemoryBytes=16 << 30),
             Engine=EngineDescription(EngineVersion="0.3.0", Plugins=list(version_plugins())),
+            TLSInfo=self._tls_info,
         )
         return SessionRequest(
             description=description,
@@ -261,6 +264,17 @@ class SimulatedAgent:
         async for _ in client.listen_orders(session_id):
             pass
         raise SessionClosed
+
+
+def _build_tls_context(credentials: Credentials) -> ssl.SSLContext:
+    """Return a context that sends what a real agent does: an X25519 key, and no root."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.set_ecdh_curve("X25519")
+    context.set_alpn_protocols(["h2"])
+    load_credentials(context, credentials)
+    return context
 
 
 async def _translate_errors(loop: Coroutine[Any, Any, None]) -> None:

@@ -27,23 +27,24 @@ from pki.tokens import parse_join_token
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
 
-_MAX_CONCURRENT_JOINS = 20
+_MAX_CONCURRENT_JOINS = 64
 _PRINT_INTERVAL_S = 0.02
 
 
-async def join_nodes(address: str, token: str, count: int) -> list[Credentials]:
-    """Join `count` nodes, and return their credentials."""
+async def join_nodes(address: str, token: str, count: int, shared: Shared) -> list[SimulatedAgent]:
+    """Join `count` nodes. Each loads its certificate while the manager signs the next ones."""
     slots = asyncio.Semaphore(_MAX_CONCURRENT_JOINS)
     async with open_join_channel(address, parse_join_token(token), open_manager_channel) as channel:
 
-        async def join_node() -> Credentials:
+        async def join_node(number: int) -> SimulatedAgent:
             async with slots:
                 key = new_key()
                 request = IssueNodeCertificateRequest(signing_request=new_csr(key), token=token)
                 issued = await CAStub(channel).IssueNodeCertificate(request, timeout=60)
-            return Credentials(roots=issued.roots, chain=issued.chain, key=key_to_pem(key))
+            credentials = Credentials(roots=issued.roots, chain=issued.chain, key=key_to_pem(key))
+            return SimulatedAgent(number, address, credentials, shared)
 
-        return list(await asyncio.gather(*(join_node() for _ in range(count))))
+        return list(await asyncio.gather(*map(join_node, range(count))))
 
 
 async def print_counts(counts: Counts) -> None:
@@ -64,10 +65,7 @@ async def main(address: str, token: str, count: int) -> None:
         loop.add_signal_handler(signum, setattr, shared, "sends_samples", sends_samples)
     input_closed = asyncio.Event()
     loop.add_reader(sys.stdin, input_closed.set)
-    agents = [
-        SimulatedAgent(number, address, credentials, shared)
-        for number, credentials in enumerate(await join_nodes(address, token, count))
-    ]
+    agents = await join_nodes(address, token, count, shared)
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(agent.run()) for agent in agents]
         tasks.append(group.create_task(print_counts(shared.counts)))

@@ -137,9 +137,8 @@ def _is_relevant(event: StoreEvent) -> bool:
     old, new = event.old, event.object
     if isinstance(new, Cluster):
         return old is None or old.root != new.root
-    return (
-        old is None
-        or event.action is Action.REMOVE
-        or old.certificate != new.certificate
-        or old.description.TLSInfo != new.description.TLSInfo
+    # A new node is checked when it registers. It then reports its issuer, which saves verifying it.
+    return event.action is Action.REMOVE or (
+        old is not None
+        and (old.certificate != new.certificate or old.description != new.description)
     )
