@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
 # Longer than the default heartbeat period, so that a working session needs no pings.
 PING_INTERVAL_S = 6
+# A manager needs seconds for the handshakes of a thousand nodes, and an aborted one is wasted work.
+CONNECT_TIMEOUT_S = 5
 
 _CLIENT_OPTIONS = (
     ("grpc.max_send_message_length", MESSAGE_LIMIT_BYTES),
@@ -26,9 +28,7 @@ _CLIENT_OPTIONS = (
     ("grpc.http2.ping_timeout_ms", 60_000),
     ("grpc.enable_http_proxy", 0),
     ("grpc.initial_reconnect_backoff_ms", 100),
-    # Also the minimum connect timeout. A manager needs seconds for the handshakes of a thousand new
-    # nodes, and a handshake that the client aborts is wasted work.
-    ("grpc.min_reconnect_backoff_ms", 2_000),
+    ("grpc.min_reconnect_backoff_ms", CONNECT_TIMEOUT_S * 1000),  # in fact the connect timeout
     ("grpc.max_reconnect_backoff_ms", 2_000),
     ("grpc.use_local_subchannel_pool", 1),  # channels never share a connection
     ("grpc.ssl_target_name_override", MANAGER_NAME),

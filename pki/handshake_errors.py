@@ -40,18 +40,18 @@ async def diagnose_handshake(
     address: str, credentials: Credentials, timeout_s: float = 3
 ) -> SkepError | None:
     """Return why a connection fails; None if certificates are not the reason."""
-    context = build_client_context(credentials)
     try:
         async with asyncio.timeout(timeout_s):
-            return await asyncio.to_thread(_try_handshake, address, context, timeout_s)
+            return await asyncio.to_thread(_try_handshake, address, credentials, timeout_s)
     except (OSError, TimeoutError, ValueError):
         return None
 
 
-def _try_handshake(address: str, context: ssl.SSLContext, timeout_s: float) -> SkepError | None:
+def _try_handshake(address: str, credentials: Credentials, timeout_s: float) -> SkepError | None:
     """Attempt a blocking handshake; the event loop's TLS would log a traceback if it is aborted."""
     host, _, port = address.rpartition(":")
     with socket.create_connection((host.strip("[]"), int(port)), timeout_s) as tcp_socket:
+        context = build_client_context(credentials)
         try:
             tls_socket = context.wrap_socket(tcp_socket, server_hostname=MANAGER_NAME)
         except ssl.SSLCertVerificationError as cause:
@@ -59,7 +59,7 @@ def _try_handshake(address: str, context: ssl.SSLContext, timeout_s: float) -> S
         with tls_socket:
             # In TLS 1.3, the client learns that its certificate was rejected at the first read.
             try:
-                first_byte = tls_socket.recv(1)
+                tls_socket.recv(1)
             except ssl.SSLError:
                 return CertificateRejected(address)
-    return None if first_byte else CertificateRejected(address)
+    return None

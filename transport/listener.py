@@ -20,7 +20,7 @@ import structlog
 
 from process.time_slice import TimeSlice
 from transport.connection import describe_os_error
-from transport.tcp_info import is_established
+from transport.tcp_info import has_unread_input, is_established, measure_input_wait_s
 
 log = structlog.get_logger(__name__)
 
@@ -85,6 +85,7 @@ class TlsListener:
 
     get_context:        returns the TLS configuration for a new handshake.
     count_connections:  returns how many connections are still open after `on_connection`.
+    on_wait:            receives, in each turn, the seconds that the oldest handshake has waited.
     """
 
     def __init__(
@@ -93,11 +94,13 @@ class TlsListener:
         get_context: Callable[[], ssl.SSLContext],
         on_connection: Callable[[ssl.SSLSocket], None],
         count_connections: Callable[[], int],
+        on_wait: Callable[[float], None],
     ) -> None:
         self._sockets = sockets
         self._get_context = get_context
         self._on_connection = on_connection
         self._count_connections = count_connections
+        self._on_wait = on_wait
         self._loop = asyncio.get_running_loop()
         # Ordered sets, oldest first. The last two hold the handshakes that can make a step.
         self._pending: dict[_Handshake, None] = {}
@@ -156,9 +159,19 @@ class TlsListener:
         tcp_socket.setblocking(False)  # noqa: FBT003 - positional only
         tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         handshake = _Handshake(tcp_socket)
-        handshake.timer = self._loop.call_later(HANDSHAKE_TIMEOUT_S, self._drop, handshake)
+        self._start_timer(handshake)
         self._pending[handshake] = None
         self._loop.add_reader(tcp_socket.fileno(), self._on_ready, handshake)
+
+    def _start_timer(self, handshake: _Handshake) -> None:
+        handshake.timer = self._loop.call_later(HANDSHAKE_TIMEOUT_S, self._on_timeout, handshake)
+
+    def _on_timeout(self, handshake: _Handshake) -> None:
+        """Drop a handshake, unless its client is waiting for this server."""
+        if is_established(handshake.socket) and has_unread_input(handshake.socket):
+            self._start_timer(handshake)
+        else:
+            self._drop(handshake)
 
     def _on_ready(self, handshake: _Handshake) -> None:
         self._stop_polling(handshake)
@@ -173,6 +186,8 @@ class TlsListener:
 
     def _run_turn(self) -> None:
         self._is_turn_scheduled = False
+        for ready in filter(None, (self._ready_first, self._ready)):
+            self._on_wait(measure_input_wait_s(next(iter(ready)).socket))
         time_slice = TimeSlice()
         while ready := self._ready_first or self._ready:
             self._step(ready.popitem()[0])

@@ -49,15 +49,20 @@ class RpcServer:
 
     get_context:  returns the TLS configuration for a new connection.
     authorize:    runs in a call's task before the request is read; a SkepError refuses the call.
+    on_handshake_wait:  receives the seconds that TLS handshakes have waited for this server.
     """
 
     def __init__(
-        self, get_context: Callable[[], ssl.SSLContext], authorize: Callable[[ServerCall], None]
+        self,
+        get_context: Callable[[], ssl.SSLContext],
+        authorize: Callable[[ServerCall], None],
+        on_handshake_wait: Callable[[float], None] = lambda _wait_s: None,
     ) -> None:
         self.authorize = authorize
         self.handlers: dict[str, tuple[RpcMethod, Handler]] = {}
         self.connections: set[ServerConnection] = set()
         self._get_context = get_context
+        self._on_handshake_wait = on_handshake_wait
         self._tasks: set[asyncio.Task[None]] = set()
         self._idle = Notifier()
 
@@ -77,7 +82,13 @@ class RpcServer:
         grace_s:  how long calls may continue after the block, before they are cancelled.
         """
         sockets = await bind(address)
-        listener = TlsListener(sockets, self._get_context, self._accept, self.connections.__len__)
+        listener = TlsListener(
+            sockets,
+            self._get_context,
+            self._accept,
+            self.connections.__len__,
+            self._on_handshake_wait,
+        )
         try:
             yield sockets[0].getsockname()[1]
         finally:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import fcntl
 import socket
 import struct
+import termios
 from typing import Final
 
-_TCP_INFO: Final = struct.Struct("=BxBB52xI")  # state, retransmits, probes, last_ack_recv
+# state, retransmits, probes, last_data_recv, last_ack_recv
+_TCP_INFO: Final = struct.Struct("=BxBB48xII")
 _ESTABLISHED: Final = 1
 
 
@@ -18,8 +21,19 @@ def is_established(tcp_socket: socket.socket) -> bool:
 
 def is_host_silent(tcp_socket: socket.socket, duration_s: float) -> bool:
     """Return whether the peer's kernel has failed to acknowledge packets for this long."""
-    _, retransmits, unanswered_probes, last_ack_ms = _read_tcp_info(tcp_socket)
+    _, retransmits, unanswered_probes, _, last_ack_ms = _read_tcp_info(tcp_socket)
     return (retransmits > 0 or unanswered_probes > 1) and last_ack_ms >= duration_s * 1000
+
+
+def has_unread_input(tcp_socket: socket.socket) -> bool:
+    """Return whether the kernel holds data that this process has not read."""
+    return any(fcntl.ioctl(tcp_socket, termios.FIONREAD, bytes(4)))
+
+
+def measure_input_wait_s(tcp_socket: socket.socket) -> float:
+    """Return how long the last input has waited to be read, even before `accept`; 0 if none."""
+    *_, last_data_ms, _ = _read_tcp_info(tcp_socket)
+    return last_data_ms / 1000 if has_unread_input(tcp_socket) else 0.0
 
 
 def _read_tcp_info(tcp_socket: socket.socket) -> tuple[int, ...]:

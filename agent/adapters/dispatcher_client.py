@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import time
 from collections.abc import (
     AsyncIterable,
     AsyncIterator,
@@ -43,7 +44,7 @@ from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from api.types.tasks import TaskStatus
 from api.types.usage import UsageReport
-from pki.channels import Credentials, open_channel
+from pki.channels import CONNECT_TIMEOUT_S, Credentials, open_channel
 from pki.handshake_errors import diagnose_handshake
 from protos.connections import to_wire as connections_to_wire
 from protos.errors import translate_rpc_errors
@@ -66,6 +67,8 @@ _UPDATE_TIMEOUT_S = 10.0
 # For calls whose failure ends the session. A new session would only add to a busy leader's work.
 _SESSION_CALL_TIMEOUT_S = 120.0
 _ATTACH_TIMEOUT_S = 15.0
+# A connection that fails later than this has timed out.
+_MAX_REJECTION_S = CONNECT_TIMEOUT_S * 0.9
 _ROLES = {wire.NODE_ROLE_WORKER: NodeRole.WORKER, wire.NODE_ROLE_MANAGER: NodeRole.MANAGER}
 _AVAILABILITIES = {
     wire.NODE_AVAILABILITY_PAUSE: NodeAvailability.PAUSE,
@@ -118,7 +121,7 @@ class _GrpcDispatcher:
             is_probe=registration.is_probe,
         )
         call = self._stub.Session(request)
-        is_registered = False
+        is_registered, started_s = False, time.monotonic()
         try:
             with translate_rpc_errors():
                 async for message in call:
@@ -127,8 +130,8 @@ class _GrpcDispatcher:
         except (NoLeader, Overloaded):
             raise
         except Unavailable as error:
-            # A diagnosis costs the manager another handshake, so it is only for a failed one.
-            if is_registered:
+            # A diagnosis costs the manager another handshake, so it is only for a rejected one.
+            if is_registered or time.monotonic() - started_s > _MAX_REJECTION_S:
                 raise
             raise await self._diagnose() or error from error
         finally:

@@ -3,8 +3,8 @@
 The session follows the leader. A follower redirects the agent to the leader; if a manager does not
 respond, the agent tries another. Session messages are passed to the node.
 
-A new session costs the leader far more than a heartbeat. So the agent keeps its session with a
-leader that is only slow, and leaves it when another manager knows of a new one.
+A new session costs the leader far more than a heartbeat. So the agent waits for a leader that is
+only slow, and leaves it when another manager knows of a new one.
 """
 
 from __future__ import annotations
@@ -43,12 +43,12 @@ _MAX_REDIRECTS = 3
 # The fraction of the interval by which heartbeats may be early, so that nodes do not synchronize.
 _JITTER = 0.2
 _HEARTBEAT_TIMEOUT_S = 120.0
-# While a heartbeat is unanswered, the agent asks other managers for the leader at these intervals.
+# While a call is unanswered, the agent asks other managers for the leader at these intervals.
 _LEADER_CHECK_BACKOFF = Backoff(initial_s=2.0, max_s=8.0, jitter=0)
 _LEADER_CHECK_TIMEOUT_S = 10.0
 _DESCRIPTION_CHECK_INTERVAL_S = 20.0
-# The wait for a session's first message doubles each time that a manager was too slow.
-_FIRST_MESSAGE_TIMEOUT = Backoff(initial_s=5.0, max_s=40.0, jitter=0)
+# A manager that accepts no connection fails much sooner, by the channel's own timeout.
+_REGISTRATION_TIMEOUT_S = 60.0
 _PAUSE_TIMEOUT_S = 1.0
 
 _Messages = AsyncIterator[SessionMessage | LeaderRedirect]
@@ -114,8 +114,8 @@ class ManagerSession:
         self.peers = peers
         self._session_id = ""
         self._failures = 0
-        self._timeouts = 0
         self._reconnect_window_s = 0.0
+        self._has_lost_session = False
         self._dispatcher: DispatcherClient | None = None
         self._may_have_changed = asyncio.Event()
 
@@ -180,10 +180,10 @@ class ManagerSession:
         self, dispatcher: DispatcherClient, address: str, credentials: Credentials
     ) -> LeaderRedirect | None:
         request = await self._env.build_request(self._session_id)
-        first_message, messages = await self._register(dispatcher, request)
+        first_message, messages = await self._register(dispatcher, address, request)
         if isinstance(first_message, LeaderRedirect):
             return first_message
-        self._failures = self._timeouts = 0
+        self._failures = 0
         self._session_id = first_message.session_id
         self.peers = self.peers.observe(address, succeeded=True)
         log.info("session.registered", manager=address, session_id=first_message.session_id)
@@ -199,10 +199,10 @@ class ManagerSession:
                 *self._env.session_loops(dispatcher, first_message.session_id),
             )
         finally:
-            self._dispatcher = None
+            self._dispatcher, self._has_lost_session = None, True
 
     async def _register(
-        self, dispatcher: DispatcherClient, request: SessionRequest
+        self, dispatcher: DispatcherClient, address: str, request: SessionRequest
     ) -> tuple[SessionMessage | LeaderRedirect, _Messages]:
         """Open a session; return its first message and the stream of the others.
 
@@ -210,15 +210,16 @@ class ManagerSession:
         """
         while True:
             messages = dispatcher.session(request)
-            timeout_s = _FIRST_MESSAGE_TIMEOUT.delay_s(self._timeouts + 1, 0)
             try:
-                return await _read_first(messages, timeout_s), messages
-            except SessionClosed:
-                self._timeouts += 1
-                raise
+                first_message = await wait_first(
+                    _read_first(messages, _REGISTRATION_TIMEOUT_S),
+                    self._wait_for_other_leader(address),
+                )
             except Overloaded as error:
                 log.info("session.postponed", again_in_s=error.retry_after_s)
                 await self._env.clock.sleep(error.retry_after_s + self._env.random())
+            else:
+                return first_message, messages
 
     async def _receive_messages(self, messages: _Messages) -> LeaderRedirect:
         async for message in messages:
@@ -303,7 +304,8 @@ class ManagerSession:
 
     async def _back_off(self) -> None:
         # Only the first attempt after a session is spread: the later ones are then apart anyway.
-        window_s, self._reconnect_window_s = self._reconnect_window_s, 0.0
+        window_s = self._reconnect_window_s if self._has_lost_session else 0.0
+        self._has_lost_session = False
         delay_s = _BACKOFF.delay_s(self._failures, self._env.random())
         await self._env.clock.sleep(delay_s + window_s * self._env.random())
 

@@ -121,7 +121,7 @@ class ManagerComponents:
                     group.create_task(self._exit_when_removed()),
                 ]
                 # gRPC serves before the join: the leader sends the log to a new member over it.
-                async with serve_grpc(self.grpc_services, self.options.listen, self.tls):
+                async with serve_grpc(self.grpc_services, self.options.listen, self.tls, self.load):
                     await wait_first(self._join_or_init_cluster(), stop.wait())
                     if not stop.is_set():
                         await serve_api(self.app)

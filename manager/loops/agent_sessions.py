@@ -50,6 +50,8 @@ log = structlog.get_logger(__name__)
 
 # How long a node that was kept from registering has to come back.
 _RETURN_TIMEOUT_S = MAX_RETRY_AFTER_S + 5.0
+# After a registration this slow, an agent of release 0.2 may give up before it has the response.
+_SLOW_REGISTRATION_S = 2.0
 _NS_PER_S = 1_000_000_000
 
 
@@ -131,12 +133,15 @@ class AgentSessions:
         """
         self._store.view().nodes.require(node_id)
         self._table.excuse(node_id, math.inf)
+        started_s, may_have_left = self._clock.now_s(), True
         try:
             async with self.load.registrations:
-                return await self.register(node_id, registration)
-        except BaseException:
-            self._table.excuse(node_id, self._detector.now_s() + _RETURN_TIMEOUT_S)
-            raise
+                session_id = await self.register(node_id, registration)
+            may_have_left = self._clock.now_s() - started_s >= _SLOW_REGISTRATION_S
+            return session_id
+        finally:
+            if may_have_left:
+                self._table.excuse(node_id, self._detector.now_s() + _RETURN_TIMEOUT_S)
 
     async def register(self, node_id: str, registration: Registration) -> str:
         """Start a session, replacing the node's previous session; return the session id.

@@ -96,7 +96,10 @@ class FailureDetector:
                     group.create_task(self._probe_host(node_id, session_id))
             now_s = self.now_s()
             self.table.suspect(self._unreachable_managers(), now_s)
-            await self._evict(self.table.expire(now_s, is_behind=self._meter.is_behind))
+            expired = self.table.expire(
+                now_s, is_behind=self._meter.is_behind, is_congested=self._meter.is_congested
+            )
+            await self._evict(expired)
             await self._sleep()
 
     async def _probe_host(self, node_id: str, session_id: str) -> None:

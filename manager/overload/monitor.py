@@ -28,7 +28,7 @@ _SAMPLE_INTERVAL_S: Final = 0.5
 
 
 class LoadMonitor:
-    """Measures how long work waits: for the event loop, or in any of the queues."""
+    """Measures how long work waits: for the event loop, for a TLS handshake, or in a queue."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -42,6 +42,7 @@ class LoadMonitor:
             for lane in Lane
         }
         self._queues = (self.registrations, self.task_reports, *self.requests.values())
+        self._handshake_wait_s = 0.0  # the longest since the last sample
 
     async def run(self) -> None:
         """Take samples, and log the start and the end of each episode, until cancelled."""
@@ -63,6 +64,10 @@ class LoadMonitor:
                 max_lag_s=round(max_lag_s, 1),
                 refusals=self._count_refusals() - earlier_refusals,
             )
+
+    def record_handshake_wait(self, wait_s: float) -> None:
+        """Record how long a TLS handshake has waited for this manager."""
+        self._handshake_wait_s = max(self._handshake_wait_s, wait_s)
 
     def collect_gauges(self) -> Iterator[Gauge]:
         """Yield the lag, and the state of the queues."""
@@ -90,7 +95,10 @@ class LoadMonitor:
         due_s = self._clock.now_s() + _SAMPLE_INTERVAL_S
         await self._clock.sleep(_SAMPLE_INTERVAL_S)
         now_s = self._clock.now_s()
-        self.meter.record(max(now_s - due_s, *(queue.wait_s for queue in self._queues)), now_s)
+        wait_s = max(now_s - due_s, *(queue.wait_s for queue in self._queues))
+        connect_wait_s = max(self._handshake_wait_s, self.registrations.wait_s)
+        self._handshake_wait_s = 0.0
+        self.meter.record(wait_s, now_s, connect_wait_s)
 
     def _count_refusals(self) -> int:
         return sum(queue.refusal_count for queue in self._queues)

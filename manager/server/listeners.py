@@ -23,6 +23,7 @@ from api.http.listeners import (
 )
 from api.http.server import ApiServer
 from api.http.server_tls import GetAuthority
+from manager.overload.monitor import LoadMonitor
 from manager.server.tls_identity import TlsState
 from process.version import installed_version
 from transport.server import RpcServer
@@ -80,13 +81,15 @@ def listen_on_health_port(address: str) -> list[Listener]:
 
 @asynccontextmanager
 async def serve_grpc(
-    services: Mapping[str, object], address: str, tls_state: TlsState
+    services: Mapping[str, object], address: str, tls_state: TlsState, load: LoadMonitor
 ) -> AsyncIterator[None]:
     """Serve peers and agents on host:port while the block runs. Errors: CannotListen.
 
     services:  the servicer for each full name of a service.
     """
-    server = RpcServer(tls_state.tls.get_context, tls_state.interceptor.intercept)
+    server = RpcServer(
+        tls_state.tls.get_context, tls_state.interceptor.intercept, load.record_handshake_wait
+    )
     for service, servicer in services.items():
         server.add_service(service, servicer)
     # Each agent takes a file descriptor, and the usual soft limit is 1,024.

@@ -1,8 +1,9 @@
-"""Cancelling `diagnose_handshake` has no side effects."""
+"""The diagnosis of a failed handshake: when it runs, what it concludes, and its cancellation."""
 
 from __future__ import annotations
 
 import asyncio
+import socket
 import ssl
 import threading
 from collections.abc import Iterator
@@ -12,8 +13,13 @@ from socketserver import BaseRequestHandler, ThreadingTCPServer
 import pytest
 import uvloop
 
+from agent.adapters import dispatcher_client
+from agent.ports.dispatcher import SessionRequest
+from api.errors import Unavailable
+from api.types.nodes import NodeDescription
 from pki.channels import Credentials
 from pki.handshake_errors import diagnose_handshake
+from pki.manager_channel import open_manager_channel
 from pki.ssl_context import load_credentials
 from tests.authority import Authority
 from tests.rpc.auth_server import MANAGER, WORKER
@@ -41,6 +47,34 @@ def address() -> Iterator[str]:
         yield f"127.0.0.1:{server.server_address[1]}"
         server.shutdown()
         thread.join()
+
+
+async def test_connection_that_is_merely_closed_is_no_rejection(address: str, monkeypatch) -> None:
+    monkeypatch.setattr(
+        HandshakeHandler,
+        "handle",
+        lambda self: CONTEXT.wrap_socket(self.request, server_side=True).close(),
+    )
+    credentials = ROOT.issue(WORKER).credentials(ROOT.certificate)
+
+    assert await diagnose_handshake(address, credentials) is None
+
+
+async def test_handshake_that_timed_out_is_not_diagnosed(monkeypatch) -> None:
+    monkeypatch.setattr(dispatcher_client, "_MAX_REJECTION_S", 0.04)
+    monkeypatch.setattr("transport.channel._CONNECT_TIMEOUT_S", 0.05)
+    credentials = ROOT.issue(WORKER).credentials(ROOT.certificate)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        dispatchers = dispatcher_client.GrpcDispatchers(open_manager_channel)
+        client = dispatchers.connect(f"127.0.0.1:{silent.getsockname()[1]}", credentials)
+
+        with pytest.raises(Unavailable, match="no answer"):
+            await anext(client.session(SessionRequest(description=NodeDescription())))
+
+        silent.settimeout(0)
+        silent.accept()[0].close()
+        with pytest.raises(BlockingIOError):
+            silent.accept()
 
 
 def test_cancelled_handshake_logs_no_traceback(address: str) -> None:

@@ -80,6 +80,24 @@ async def test_silent_connection_is_closed_after_the_timeout(port, monkeypatch):
     writer.close()
 
 
+async def test_handshake_that_waits_for_the_server_is_reported_and_outlasts_the_timeout(
+    monkeypatch,
+):
+    monkeypatch.setattr(listener, "HANDSHAKE_TIMEOUT_S", 0.001)
+    monkeypatch.setattr(listener, "TimeSlice", partial(TimeSlice, 0))
+    context, waits_s, served = build_open_server(CREDENTIALS)._get_context(), [], []
+    context.sni_callback = lambda _socket, name, _context: served.append(name)
+    server = RpcServer(lambda: context, lambda _: None, waits_s.append)
+    async with server.serve(f"{HOST}:0") as port:
+        with ExitStack() as stack:
+            for _ in range(30):
+                stack.enter_context(send_client_hello(port, "node"))
+
+            await until(lambda: len(served) == 30)
+
+    assert max(waits_s) > 0
+
+
 async def test_at_the_limit_of_files_a_node_displaces_a_silent_connection(port, monkeypatch):
     monkeypatch.setattr(resource, "getrlimit", lambda _: (4, 4))
     silent = [await asyncio.open_connection(HOST, port) for _ in range(2)]

@@ -17,6 +17,9 @@ OVERDUE_PERIODS = 2
 # backed off. They then have `CROWD_TIMEOUTS` heartbeat timeouts after each registration.
 CROWD_COUNT = 10
 CROWD_TIMEOUTS = 2
+# Heartbeat timeouts after which a node expires in spite of congestion, which anyone who can reach
+# the manager's port could keep up.
+CONGESTED_TIMEOUTS = 10
 
 
 class SessionTable:
@@ -38,7 +41,9 @@ class SessionTable:
     suspected, since its manager stops together with its daemon. While many nodes are awaited, each
     one that registers restarts the timeout of the others, which may be queued behind it.
 
-    A node is *excused*, and does not expire, while this manager keeps it from registering.
+    A node is *excused*, and does not expire, while this manager keeps it from registering. The
+    manager cannot tell which nodes its slow handshakes keep out. So while it is *congested*, and
+    for one heartbeat timeout afterwards, all nodes but the suspected have `CONGESTED_TIMEOUTS`.
 
     Units:   now_s is seconds of the `NodeClock`, which leaves out this manager's own delays.
     """
@@ -52,7 +57,7 @@ class SessionTable:
         self._disconnected_since: dict[str, float] = {}
         self._paused: set[str] = set()
         self._awaited_since: dict[str, float] = {}
-        self._last_progress_s = float("-inf")
+        self._last_progress_s = self._last_congestion_s = float("-inf")
         self._excused_until: dict[str, float] = {}
 
     def __len__(self) -> int:
@@ -143,11 +148,16 @@ class SessionTable:
                 self._last_heartbeat[node_id] += reduction_s
         self.period_s = period_s
 
-    def expire(self, now_s: float, *, is_behind: bool = False) -> list[str]:
+    def expire(
+        self, now_s: float, *, is_behind: bool = False, is_congested: bool = False
+    ) -> list[str]:
         """Delete the sessions whose deadline has passed, and return their nodes."""
-        self._extend_on_mass_disconnect(now_s, is_behind=is_behind)
+        if is_congested:
+            self._last_congestion_s = now_s
+        was_congested = now_s < self._last_congestion_s + self._timeout_s
+        self._extend_on_mass_disconnect(now_s, is_behind=is_behind or was_congested)
         self._extend_on_mass_timeout(now_s)
-        cutoff_s = now_s - self._timeout_s
+        cutoff_s = now_s - self._timeout_s * (CONGESTED_TIMEOUTS if was_congested else 1)
         is_progressing = now_s < self._last_progress_s + self._timeout_s * CROWD_TIMEOUTS
         overdue = [
             *_list_expired_nodes(self._last_heartbeat, cutoff_s),

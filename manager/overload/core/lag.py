@@ -22,19 +22,25 @@ class LagMeter:
 
     def __init__(self) -> None:
         self._samples = deque([0.0] * _SAMPLE_COUNT, maxlen=_SAMPLE_COUNT)
-        self._behind_until_s = self._overloaded_until_s = float("-inf")
+        self._behind_until_s = self._congested_until_s = self._overloaded_until_s = float("-inf")
         self.lag_s = 0.0
         self.is_behind = False
         """Whether any recent work has waited long, so that peers may have timed out."""
+        self.is_congested = False
+        """Whether a recent handshake or registration has waited long, so agents may be kept out."""
         self.is_overloaded = False
 
-    def record(self, wait_s: float, now_s: float) -> None:
-        """Add a sample."""
+    def record(self, wait_s: float, now_s: float, connect_wait_s: float = 0.0) -> None:
+        """Add a sample. `connect_wait_s` is the wait of handshakes and registrations."""
+        wait_s = max(wait_s, connect_wait_s)
         self._samples.append(wait_s)
         self.lag_s = sorted(self._samples)[_SAMPLE_COUNT // 2]
         if max(wait_s, self.lag_s) >= OVERLOAD_LAG_S:
             self._behind_until_s = now_s + _RECOVERY_S
+        if connect_wait_s >= OVERLOAD_LAG_S:
+            self._congested_until_s = now_s + _RECOVERY_S
         if self.lag_s >= OVERLOAD_LAG_S:
             self._overloaded_until_s = now_s + _RECOVERY_S
         self.is_behind = now_s < self._behind_until_s
+        self.is_congested = now_s < self._congested_until_s
         self.is_overloaded = now_s < self._overloaded_until_s

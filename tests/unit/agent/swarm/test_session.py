@@ -277,6 +277,27 @@ async def test_frozen_leader_is_left_for_the_new_one(harness: SessionHarness) ->
     await until(lambda: harness.received[-1].session_id == "s2")
 
 
+async def test_registration_with_a_slow_leader_is_awaited(harness: SessionHarness) -> None:
+    for _ in range(5):
+        harness.managers[TWO].messages.put_nowait(LeaderRedirect("m1", ONE))
+        await _advance(harness, 8)
+
+    await harness.registered()
+    assert [request.is_probe for request in harness.managers[TWO].registrations] == [True] * 5
+    assert harness.losses == []
+
+
+async def test_registration_with_a_frozen_leader_moves_to_the_new_one(
+    harness: SessionHarness,
+) -> None:
+    harness.managers[TWO].messages.put_nowait(session_message("probe", managers=BOTH))
+
+    await _advance(harness, 2)
+
+    await harness.registered(2, at=TWO)
+    assert harness.losses == []
+
+
 async def test_pause_is_sent_only_with_session(harness: SessionHarness) -> None:
     await harness.session.pause()
     await harness.registered()

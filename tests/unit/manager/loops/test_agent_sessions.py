@@ -460,3 +460,34 @@ async def test_agents_learn_the_reconnect_window_when_the_cluster_has_grown() ->
         )
 
         assert (await watcher.wait_message(2)).cluster.reconnect_window_s == 0.32
+
+
+async def test_node_is_not_down_while_handshakes_wait() -> None:
+    async with session_harness() as harness:
+        load = harness.sessions.load
+        sampling = asyncio.create_task(load.run())
+        session_id = await harness.sessions.admit("w1", ARRIVAL)
+        harness.sessions.mark_disconnected("w1", session_id)
+        for _ in range(12):
+            load.record_handshake_wait(2)
+            await harness.advance(5)
+        assert (harness.state("w1"), harness.state("m1")) == ("ready", "unknown")
+
+        await harness.advance(30)
+
+        assert (harness.state("w1"), harness.state("m1")) == ("down", "down")
+        await cancel(sampling)
+
+
+async def test_agent_that_gives_up_on_a_slow_write_has_time_to_return() -> None:
+    async with session_harness() as harness:
+        harness.cluster.log.hold()
+        admission = asyncio.create_task(harness.sessions.admit("w1", ARRIVAL))
+        await harness.advance(5)
+        harness.cluster.log.release()
+        harness.sessions.mark_disconnected("w1", await admission)
+
+        await harness.advance(30)
+        assert harness.state("w1") == "ready"
+        await harness.advance(10)
+        assert harness.state("w1") == "down"

@@ -259,3 +259,32 @@ def test_no_session_expires_before_next_expiry(steps: list[tuple[str, str]]) -> 
                 sessions.heartbeat(node, "s", now_s)
             case _:
                 sessions.mark_disconnected(node, "s", now_s)
+
+
+def test_absent_nodes_expire_one_timeout_after_the_congestion() -> None:
+    sessions = _table()
+    sessions.wait_for("awaited", 0)
+    for node in ("broken", "host alive"):
+        sessions.register(node, "s", 0)
+        sessions.mark_disconnected(node, "s", 1)
+    sessions.mark_host_alive("host alive", "s")
+
+    assert sessions.expire(100, is_congested=True) == []
+    assert sessions.expire(114.9) == []
+    assert sessions.expire(115) == ["broken", "host alive", "awaited"]
+
+
+def test_dead_node_expires_in_spite_of_endless_congestion() -> None:
+    sessions = _table()
+    sessions.register("n", "s", 0)
+
+    assert sessions.expire(149, is_congested=True) == []
+    assert sessions.expire(150, is_congested=True) == ["n"]
+
+
+def test_suspected_node_expires_in_spite_of_congestion() -> None:
+    sessions = _table()
+    sessions.wait_for("n", 0)
+    sessions.suspect({"n"}, 0)
+
+    assert sessions.expire(2, is_congested=True) == ["n"]
