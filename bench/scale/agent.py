@@ -40,6 +40,7 @@ from protos.skep.v1.overlay_pb2_grpc import OverlayStub
 from transport.channel import Channel
 
 _CONTAINER_START_S = 0.1
+_CONNECTS_PER_TURN = 64
 _SAMPLE = wire.UsageSample(
     window_s=4.5,
     cpu_cores=0.25,
@@ -80,7 +81,9 @@ class Shared:
     counts: Counts
     uses_grpcio: bool = False
     sends_samples: bool = True
-    connect_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    connect_slots: asyncio.Semaphore = field(
+        default_factory=lambda: asyncio.Semaphore(_CONNECTS_PER_TURN)
+    )
 
 
 class SimulatedAgent:
@@ -93,6 +96,7 @@ class SimulatedAgent:
         self._tls_context = _build_tls_context(credentials)
         self._tls_info = tls_info(credentials.roots)
         self._shared = shared
+        self._has_session = False
         self._running: set[str] = set()
         # Whether each task with an unreported change should run.
         self._unreported: dict[str, bool] = {}
@@ -127,8 +131,9 @@ class SimulatedAgent:
     async def _build_request(self, previous_session_id: str) -> SessionRequest:
         # Agents connect as fast as this process can follow. All at once, they would time out
         # waiting for each other, which separate hosts never do.
-        async with self._shared.connect_lock:
-            await asyncio.sleep(0)
+        if not self._has_session:
+            async with self._shared.connect_slots:
+                await asyncio.sleep(0)
         description = NodeDescription(
             Hostname=f"node{self._number}",
             Platform=Platform("x86_64", "linux"),
@@ -179,16 +184,17 @@ class SimulatedAgent:
         return response.period_ms / 1000
 
     async def _watch_assignments(self, session_id: str) -> None:
-        counts, is_counted = self._shared.counts, False
+        counts = self._shared.counts
         call = self._dispatcher.Assignments(wire.AssignmentsRequest(session_id=session_id))
         try:
             async for message in call:
                 self._apply_assignments(message)
-                counts.sessions += not is_counted
-                is_counted = True
+                counts.sessions += not self._has_session
+                self._has_session = True
         finally:
-            counts.sessions -= is_counted
-            counts.sessions_lost += is_counted
+            counts.sessions -= self._has_session
+            counts.sessions_lost += self._has_session
+            self._has_session = False
             call.cancel()
         raise SessionClosed
 
