@@ -12,6 +12,7 @@ import structlog
 from api.errors import SkepError
 from manager.adapters.raft_stream import Outbox, StreamEnded, stream_messages, write_request
 from manager.core.raft.messages import Message
+from manager.ports.raft_storage import LogDamaged
 from manager.ports.transport import MemberRemoved, SnapshotNotSent, TransportEvents
 from manager.rpc.raft_wire import to_wire
 from process.backoff import Backoff
@@ -74,6 +75,8 @@ class GrpcRaftTransport:
         channel = self._open_channel(outbox.address)
         try:
             await self._stream_snapshot(Stub(channel, "skep.v1.Raft"), message, chunks)
+        except LogDamaged:  # from `chunks`: this member must stop, since no retry can succeed
+            raise
         except SkepError as error:
             raise SnapshotNotSent(error.message) from error
         except (TimeoutError, StreamEnded) as error:

@@ -17,6 +17,7 @@ from api.errors import InvalidArgument
 from manager.adapters.raft_stream import Outbox
 from manager.adapters.raft_transport import GrpcRaftTransport
 from manager.core.raft.messages import Entry, Message, MessageKind, Snapshot, SnapshotMeta
+from manager.ports.raft_storage import LogDamaged
 from manager.ports.transport import MemberRemoved, SnapshotNotSent
 from manager.rpc.raft import RaftService
 from pki.manager_channel import open_manager_channel
@@ -299,6 +300,17 @@ async def test_failed_snapshot_raises_snapshot_not_sent(sender: Sender) -> None:
         sender.peers.set_address(2, f"127.0.0.1:{port}")
         with pytest.raises(SnapshotNotSent, match="go away"):
             await sender.peers.send_snapshot(snapshot_message(), iter_chunks(b"one"))
+
+
+async def test_damaged_snapshot_is_not_reported_as_the_peers_failure(sender: Sender) -> None:
+    async def read_damaged_chunks() -> AsyncIterator[bytes]:
+        yield b"one"
+        raise LogDamaged("wrong checksum")
+
+    async with serve(FakeReceiver()) as port:
+        sender.peers.set_address(2, f"127.0.0.1:{port}")
+        with pytest.raises(LogDamaged):
+            await sender.peers.send_snapshot(snapshot_message(), read_damaged_chunks())
 
 
 def test_outbox_is_bounded_in_bytes_and_in_messages() -> None:
