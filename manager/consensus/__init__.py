@@ -25,5 +25,5 @@ Invariants:
 - A follower that keeps up acknowledges an append before it applies the entries committed by it.
 
 Limits: 1.5 MiB per command; 64 MiB of uncommitted proposals; a snapshot every 10,000 entries or
-32 MiB.
+32 MiB, but above 4 MiB only when the log has grown by the size of the last snapshot.
 """

@@ -93,7 +93,8 @@ class Consensus:
             prefix=random_below(_READ_PREFIX_RANGE).to_bytes(8, "big"),
             retry_s=self._settings.read_retry_s,
             timeout_s=self._settings.read_timeout_s,
-            has_leader=lambda: self.leader_id != NONE,
+            # A removed member has no ticks, so it never forgets its last leader.
+            has_leader=lambda: self.leader_id != NONE and not self.removed.is_set(),
         )
 
     def _create_applier(self) -> Applier:

@@ -207,6 +207,15 @@ async def test_read_without_a_leader_fails() -> None:
             await network.members[2].read_barrier()
 
 
+async def test_read_at_a_removed_member_fails_for_lack_of_a_leader() -> None:
+    async with raft_network(3, ConsensusSettings(read_timeout_s=0.01)) as network:
+        network.isolated = {3}
+        network.members[3].on_removed()
+
+        with pytest.raises(NoLeader):
+            await network.members[3].read_barrier()
+
+
 async def test_leadership_is_transferred() -> None:
     async with raft_network(3) as network:
         transfer = asyncio.create_task(network.members[1].membership.transfer_leadership())
