@@ -207,6 +207,8 @@ class ReplicatedStore:
             else:
                 batch.retry()
         self._queue.requeue([batch for batch in batches if not batch.future.done()])
+        if builder.is_empty and self._queue:
+            await asyncio.sleep(0)  # a single manager confirms reads without yielding
 
     async def _propose_entry(
         self, proposer: Proposer, builder: EntryBuilder, base: StoreState

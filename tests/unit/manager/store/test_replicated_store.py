@@ -289,6 +289,19 @@ async def test_updates_overtake_waiting_batches_but_do_not_starve_them() -> None
     assert second_entry == ["a", "x", "y"]
 
 
+async def test_other_tasks_run_between_the_slices_of_a_batch_without_writes() -> None:
+    harness, steps = StoreHarness(EntryLimits(max_fill_s=0)), []
+
+    def read(_: Transaction) -> None:
+        steps.append("change")
+        asyncio.get_running_loop().call_soon(steps.append, "heartbeat")
+
+    await harness.store.batch([read] * 3)
+    await harness.stop()
+
+    assert steps == ["change", "heartbeat"] * 3
+
+
 async def test_time_never_falls_behind_a_committed_timestamp(harness: StoreHarness) -> None:
     """The previous leader's clock was ahead: deadlines based on it would otherwise be late."""
     await harness.store.update(create("a"))
