@@ -13,6 +13,7 @@ log = structlog.get_logger(__name__)
 
 STOP_TIMEOUT_S: Final = 8.0
 """Less than the ten seconds after which the daemon kills its manager."""
+_LOG_TIMEOUT_S: Final = 1.0
 
 
 def stop_on_signal(timeout_s: float = STOP_TIMEOUT_S) -> asyncio.Event:
@@ -37,6 +38,9 @@ def stop_on_signal(timeout_s: float = STOP_TIMEOUT_S) -> asyncio.Event:
 
 def _exit_now(*_: object) -> None:
     """Exit without clean-up. Every acknowledged write is on disk already."""
+    # The log may be blocked, or locked by the code that this handler has interrupted.
+    signal.signal(signal.SIGALRM, lambda *_: os._exit(0))
+    signal.setitimer(signal.ITIMER_REAL, _LOG_TIMEOUT_S)
     try:
         log.warning("manager.stop_forced")
     finally:
