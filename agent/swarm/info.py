@@ -81,12 +81,12 @@ class SwarmView:
         return msgspec.structs.replace(info, Error=info.Error or reason)
 
     async def _fetch_not_ready_reason(self) -> str:
-        """Return why the manager is not ready; a timeout means that it has found no leader."""
+        """Return why the manager is not ready; a timeout means that no leader has responded."""
         try:
             async with asyncio.timeout(_LEADER_TIMEOUT_S):
                 response = await fetch(self.manager, ManagerRequest(b"GET", b"/health/ready"))
         except TimeoutError:
-            return NoLeader().message
+            return f"{NoLeader().message} If they are, the leader may be slow: see `skep status`."
         return "" if response.status == 200 else _parse_error_message(response.body)
 
 
