@@ -17,47 +17,27 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Final, TypeVar
 
-from api.errors import SkepError, Unavailable
+from api.errors import SkepError
 from manager.core.leader_time import LeaderTime
 from manager.core.store.apply import ApplyResult, StoreEvent, apply
 from manager.core.store.codec import FieldReader
 from manager.core.store.command import decode_command
-from manager.core.store.entry import Change, EntryBuilder, EntryFull, EntryLimits
+from manager.core.store.entry import Change, EntryBuilder, EntryLimits
 from manager.core.store.query import View
 from manager.core.store.snapshot import decode_snapshot, encode_snapshot
 from manager.core.store.state import StoreState, empty_state
 from manager.core.store.tables import T, Table
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import MAX_PENDING_EVENTS, Mailbox, Watchers, WatchFilter
-from manager.ports.outcomes import NotDone, OutcomeUnknown
+from manager.ports.outcomes import OutcomeUnknown
 from manager.ports.proposer import Proposer
+from manager.store.batch_queue import BatchQueue, ChangeBatch
 from process.bursts import BurstCoalescer
 from process.time_slice import TimeSlice
 
 R = TypeVar("R")
 
-MAX_QUEUED_BATCHES: Final = 10_000
-MAX_ATTEMPTS: Final = 10
 _MAX_VOID_INDEXES: Final = 64
-
-
-class TooManyWaiting(Unavailable):
-    """The log cannot keep up with the writes."""
-
-    def __init__(self) -> None:
-        super().__init__(
-            f"{MAX_QUEUED_BATCHES} changes are waiting to be committed: try again later"
-        )
-
-
-class _Stopped(NotDone):
-    def __init__(self) -> None:
-        super().__init__("this manager is stopping")
-
-
-class _TooManyConflicts(NotDone):
-    def __init__(self) -> None:
-        super().__init__("the transaction conflicted with concurrent changes too many times")
 
 
 class ReplicatedStore:
@@ -81,13 +61,13 @@ class ReplicatedStore:
         self._state = empty_state()
         self._reader = FieldReader()
         self._watchers = Watchers(self._state.version)
-        self._queue = _BatchQueue()
+        self._queue = BatchQueue()
         # Indexes of recent entries that had no effect, because they were built on a stale state.
         self._void_indexes: deque[int] = deque(maxlen=_MAX_VOID_INDEXES)
         self.around_apply: Callable[[int], AbstractContextManager[object]] = nullcontext
         """Takes a command's number of changes; returns a context in which it is applied."""
         self._in_flight_entry: EntryBuilder | None = None
-        self._in_flight_batches: list[_Batch] = []
+        self._in_flight_batches: list[ChangeBatch] = []
 
     def now_ns(self) -> int:
         """Return the wall-clock time for changes, never earlier than a previous timestamp."""
@@ -157,7 +137,7 @@ class ReplicatedStore:
         Errors:  any from the change; ChangeTooLarge; NotDone (including NotLeader): the change was
                  not made; OutcomeUnknown: it may have been made, or may still be; Unavailable.
         """
-        batch = _Batch(iter((change,)), is_bulk=False)
+        batch = ChangeBatch(iter((change,)), is_bulk=False)
         self._queue.add(batch)
         results: list[R] = await batch.future
         return results[0]
@@ -169,7 +149,7 @@ class ReplicatedStore:
         the others are not made, and its error is raised here. Later updates overtake it.
         Errors:  as `update`.
         """
-        batch = _Batch(iter(changes), is_bulk=True)
+        batch = ChangeBatch(iter(changes), is_bulk=True)
         self._queue.add(batch)
         return await batch.future
 
@@ -328,143 +308,3 @@ class StoreWatch:
     def close(self) -> None:
         """Stop the watch."""
         self._watchers.remove(self._mailbox)
-
-
-class _Batch:
-    """The changes of one `update` or `batch` call, their progress, and the caller's future."""
-
-    def __init__(self, changes: Iterator[Change[Any]], *, is_bulk: bool) -> None:
-        self.is_bulk = is_bulk
-        self.future: asyncio.Future[list[Any]] = asyncio.get_running_loop().create_future()
-        self._changes = changes
-        self._pending_changes: deque[Change[Any]] = deque()
-        self._in_flight_changes: list[Change[Any]] = []
-        self._in_flight_results: list[Any] = []
-        self._committed_results: list[Any] = []
-        self._error: Exception | None = None
-        self._attempts = 0
-
-    def run_next(self, builder: EntryBuilder) -> bool:
-        """Run the next change; return whether more remain. Errors: EntryFull."""
-        change = self._peek()
-        if change is None:
-            return False
-        try:
-            result = builder.run(change)
-        except EntryFull:
-            raise
-        except Exception as error:
-            self._error = error
-            return False
-        self._in_flight_changes.append(self._pending_changes.popleft())
-        self._in_flight_results.append(result)
-        return self._peek() is not None
-
-    def mark_committed(self) -> None:
-        """Mark the entry's changes as committed; finish if none remain. Idempotent."""
-        self._committed_results += self._in_flight_results
-        self._in_flight_changes, self._in_flight_results, self._attempts = [], [], 0
-        if self.future.done():
-            return
-        if self._error is not None:
-            self.future.set_exception(self._error)
-        elif not self._pending_changes:
-            self.future.set_result(self._committed_results)
-
-    def retry(self) -> None:
-        """Retry the changes on the current state."""
-        self._attempts += 1
-        if self._attempts >= MAX_ATTEMPTS:
-            self.fail(_TooManyConflicts())
-        self._pending_changes.extendleft(reversed(self._in_flight_changes))
-        self._in_flight_changes, self._in_flight_results, self._error = [], [], None
-
-    def fail(self, error: Exception) -> None:
-        """Finish with an error."""
-        if not self.future.done():
-            self.future.set_exception(error)
-
-    def _peek(self) -> Change[Any] | None:
-        """Return the next change.
-
-        If the caller's iterator raises, return a change that raises the same error.
-        """
-        if not self._pending_changes:
-            try:
-                self._pending_changes.append(next(self._changes))
-            except StopIteration:
-                return None
-            except Exception as error:
-                self._pending_changes.append(_failing_change(error))
-        return self._pending_changes[0]
-
-
-def _failing_change(error: Exception) -> Change[Any]:
-    def change(_: Transaction) -> Any:
-        raise error
-
-    return change
-
-
-class _BatchQueue:
-    """The waiting batches. An entry takes single updates first, and then bulk batches in turn.
-
-    A client's write thus waits for one entry, however much work the loops have queued. Each entry
-    takes at least one bulk change, so that clients cannot starve the loops.
-    """
-
-    def __init__(self) -> None:
-        self._updates: deque[_Batch] = deque()
-        self._bulk: deque[_Batch] = deque()
-        self._wakeup = asyncio.Event()
-        self._is_closed = False
-
-    def __len__(self) -> int:
-        return len(self._updates) + len(self._bulk)
-
-    def add(self, batch: _Batch) -> None:
-        if self._is_closed:
-            raise _Stopped
-        if len(self) >= MAX_QUEUED_BATCHES:
-            raise TooManyWaiting
-        self.requeue([batch])
-
-    async def wait(self) -> None:
-        await self._wakeup.wait()
-
-    def fill_entry(self, builder: EntryBuilder, time_slice: TimeSlice) -> list[_Batch]:
-        """Run waiting changes until the entry is full or the slice is over; return its batches."""
-
-        def is_full() -> bool:
-            return builder.is_full or time_slice.is_over()
-
-        batches: list[_Batch] = []
-        for waiting in (self._updates, self._bulk):
-            while waiting:
-                batch = waiting.popleft()
-                if batch.future.done():
-                    continue
-                batches.append(batch)
-                try:
-                    while batch.run_next(builder) and not is_full():
-                        pass
-                except EntryFull:
-                    break
-                if is_full():
-                    break
-        if not self:
-            self._wakeup.clear()
-        return batches
-
-    def requeue(self, batches: list[_Batch]) -> None:
-        """Move unfinished batches to the end of their queue."""
-        for batch in batches:
-            (self._bulk if batch.is_bulk else self._updates).append(batch)
-            self._wakeup.set()
-
-    def close(self) -> None:
-        self._is_closed = True
-        for waiting in (self._updates, self._bulk):
-            for batch in waiting:
-                batch.fail(_Stopped())
-            waiting.clear()

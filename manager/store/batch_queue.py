@@ -1,0 +1,179 @@
+"""The changes that wait for a Raft entry, and the order in which entries take them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Iterator
+from typing import Any, Final
+
+from api.errors import Unavailable
+from manager.core.store.entry import Change, EntryBuilder, EntryFull
+from manager.core.store.transaction import Transaction
+from manager.ports.outcomes import NotDone
+from process.time_slice import TimeSlice
+
+MAX_QUEUED_BATCHES: Final = 10_000
+MAX_ATTEMPTS: Final = 10
+
+
+class TooManyWaiting(Unavailable):
+    """The log cannot keep up with the writes."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            f"{MAX_QUEUED_BATCHES} changes are waiting to be committed: try again later"
+        )
+
+
+class _Stopped(NotDone):
+    def __init__(self) -> None:
+        super().__init__("this manager is stopping")
+
+
+class _TooManyConflicts(NotDone):
+    def __init__(self) -> None:
+        super().__init__("the transaction conflicted with concurrent changes too many times")
+
+
+class ChangeBatch:
+    """The changes of one `update` or `batch` call, their progress, and the caller's future."""
+
+    def __init__(self, changes: Iterator[Change[Any]], *, is_bulk: bool) -> None:
+        self.is_bulk = is_bulk
+        self.future: asyncio.Future[list[Any]] = asyncio.get_running_loop().create_future()
+        self._changes = changes
+        self._pending_changes: deque[Change[Any]] = deque()
+        self._in_flight_changes: list[Change[Any]] = []
+        self._in_flight_results: list[Any] = []
+        self._committed_results: list[Any] = []
+        self._error: Exception | None = None
+        self._attempts = 0
+
+    def run_next(self, builder: EntryBuilder) -> bool:
+        """Run the next change; return whether more remain. Errors: EntryFull."""
+        change = self._peek()
+        if change is None:
+            return False
+        try:
+            result = builder.run(change)
+        except EntryFull:
+            raise
+        except Exception as error:
+            self._error = error
+            return False
+        self._in_flight_changes.append(self._pending_changes.popleft())
+        self._in_flight_results.append(result)
+        return self._peek() is not None
+
+    def mark_committed(self) -> None:
+        """Mark the entry's changes as committed; finish if none remain. Idempotent."""
+        self._committed_results += self._in_flight_results
+        self._in_flight_changes, self._in_flight_results, self._attempts = [], [], 0
+        if self.future.done():
+            return
+        if self._error is not None:
+            self.future.set_exception(self._error)
+        elif not self._pending_changes:
+            self.future.set_result(self._committed_results)
+
+    def retry(self) -> None:
+        """Retry the changes on the current state."""
+        self._attempts += 1
+        if self._attempts >= MAX_ATTEMPTS:
+            self.fail(_TooManyConflicts())
+        self._pending_changes.extendleft(reversed(self._in_flight_changes))
+        self._in_flight_changes, self._in_flight_results, self._error = [], [], None
+
+    def fail(self, error: Exception) -> None:
+        """Finish with an error."""
+        if not self.future.done():
+            self.future.set_exception(error)
+
+    def _peek(self) -> Change[Any] | None:
+        """Return the next change.
+
+        If the caller's iterator raises, return a change that raises the same error.
+        """
+        if not self._pending_changes:
+            try:
+                self._pending_changes.append(next(self._changes))
+            except StopIteration:
+                return None
+            except Exception as error:
+                self._pending_changes.append(_failing_change(error))
+        return self._pending_changes[0]
+
+
+def _failing_change(error: Exception) -> Change[Any]:
+    def change(_: Transaction) -> Any:
+        raise error
+
+    return change
+
+
+class BatchQueue:
+    """The waiting batches. An entry takes single updates first, and then bulk batches in turn.
+
+    A client's write thus waits for one entry, however much work the loops have queued. Each entry
+    takes at least one bulk change, so that clients cannot starve the loops.
+    """
+
+    def __init__(self) -> None:
+        self._updates: deque[ChangeBatch] = deque()
+        self._bulk: deque[ChangeBatch] = deque()
+        self._wakeup = asyncio.Event()
+        self._is_closed = False
+
+    def __len__(self) -> int:
+        return len(self._updates) + len(self._bulk)
+
+    def add(self, batch: ChangeBatch) -> None:
+        """Enqueue a new batch. Errors: TooManyWaiting; NotDone after `close`."""
+        if self._is_closed:
+            raise _Stopped
+        if len(self) >= MAX_QUEUED_BATCHES:
+            raise TooManyWaiting
+        self.requeue([batch])
+
+    async def wait(self) -> None:
+        """Wait until a batch is enqueued."""
+        await self._wakeup.wait()
+
+    def fill_entry(self, builder: EntryBuilder, time_slice: TimeSlice) -> list[ChangeBatch]:
+        """Run waiting changes until the entry is full or the slice is over; return its batches."""
+
+        def is_full() -> bool:
+            return builder.is_full or time_slice.is_over()
+
+        batches: list[ChangeBatch] = []
+        for waiting in (self._updates, self._bulk):
+            while waiting:
+                batch = waiting.popleft()
+                if batch.future.done():
+                    continue
+                batches.append(batch)
+                try:
+                    while batch.run_next(builder) and not is_full():
+                        pass
+                except EntryFull:
+                    break
+                if is_full():
+                    break
+        if not self:
+            self._wakeup.clear()
+        return batches
+
+    def requeue(self, batches: list[ChangeBatch]) -> None:
+        """Move unfinished batches to the end of their queue."""
+        for batch in batches:
+            (self._bulk if batch.is_bulk else self._updates).append(batch)
+            self._wakeup.set()
+
+    def close(self) -> None:
+        """Fail the waiting batches, and refuse new ones."""
+        self._is_closed = True
+        for waiting in (self._updates, self._bulk):
+            for batch in waiting:
+                batch.fail(_Stopped())
+            waiting.clear()
