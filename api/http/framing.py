@@ -110,6 +110,11 @@ class FramingProtocol(HttpToolsProtocol):
         self._stop_serving()
         super().connection_lost(exc)
 
+    def shutdown(self) -> None:
+        """Close the connection after the current response."""
+        self._runner.close()  # a client that reads slowly delays `connection_lost`
+        super().shutdown()
+
     def data_received(self, data: bytes) -> None:
         """Pass the current request's bytes to the parser, and buffer the rest."""
         while data and not self._is_closing and not self.transport.is_closing():
@@ -263,8 +268,10 @@ class FramingProtocol(HttpToolsProtocol):
 
     def _close_if_idle(self) -> None:
         """Close the connection if it has served no request since the last call."""
-        is_serving = self.phase is not RequestPhase.HEAD or self.partial_request
-        if self._was_active or is_serving:
+        is_serving = self.phase is RequestPhase.READ_AHEAD or (
+            self.phase is not RequestPhase.HEAD and not self.cycle.response_complete
+        )
+        if self._was_active or is_serving or self.partial_request:
             self._was_active = False
             self._idle_timer = self.loop.call_later(self.timeout_keep_alive, self._close_if_idle)
         else:

@@ -12,7 +12,9 @@ from starlette.responses import Response
 
 from api.http.app import Api
 from api.http.bodies import EmptyResponse
+from api.http.listeners import ListenerAccess, UnixAddress, listen
 from api.http.routing import Router
+from api.http.server import ApiServer
 from tests.api.served import Client, serve
 
 
@@ -42,6 +44,10 @@ class Routes:
         async def wait() -> Response:
             await self.released.wait()
             return EmptyResponse()
+
+        @router.get("/large")
+        async def large() -> Response:
+            return Response(bytes(8 << 20))
 
         self.app.include_router(router)
 
@@ -93,3 +99,29 @@ async def test_idle_timer_closes_a_connection_only_between_requests(
             routes.released.set()
 
             assert b" 204 " in await busy_reader.read()
+
+
+async def test_idle_timer_closes_a_connection_whose_body_stalls_after_the_response(
+    routes, tmp_path, monkeypatch
+) -> None:
+    monkeypatch.setattr("api.http.server.KEEP_ALIVE_S", 0.2)
+    async with serve(routes.app, tmp_path / "api.sock") as client, asyncio.timeout(20):
+        reader, writer = await client.open()
+        with closing(writer):
+            writer.write(b"GET /quick HTTP/1.1\r\nContent-Length: 1\r\n\r\n")
+
+            assert b" 204 " in await reader.read()
+
+
+async def test_stop_does_not_wait_for_a_client_to_read_a_finished_response(
+    routes, tmp_path
+) -> None:
+    path = tmp_path / "api.sock"
+    server = ApiServer(routes.app, listen([UnixAddress(path)], ListenerAccess()), [])
+    await server.start()
+    reader, writer = await Client(path).open()
+    with closing(writer):
+        writer.write(b"GET /large HTTP/1.1\r\n\r\n")
+        await reader.readuntil(b"\r\n\r\n")
+
+        await asyncio.wait_for(server.stop(grace_s=3600), 20)
