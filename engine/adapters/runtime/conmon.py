@@ -290,12 +290,8 @@ class Conmon:
 
     async def _read_sync_message(self, spawned: _SpawnedMonitor) -> _SyncMessage:
         """Read the first message on the sync pipe; after a failure, kill and reap the monitor."""
-        if cgroup := self._settings.current.monitor_cgroup:
-            try:
-                await finish_in_thread(move_to_cgroup, cgroup, spawned.pid)
-            except OSError as error:
-                log.warning("monitor.not_moved", cgroup=cgroup, reason=str(error))
         try:
+            await self._move_to_monitor_cgroup(spawned.pid)
             async with asyncio.timeout(_CREATE_TIMEOUT_S):
                 line = await _read_line(spawned.sync_pipe)
             sync_message = (
@@ -311,6 +307,13 @@ class Conmon:
         if sync_message.data <= 0:
             await run_to_completion(_kill_monitor(spawned.pid))
         return sync_message
+
+    async def _move_to_monitor_cgroup(self, pid: int) -> None:
+        if cgroup := self._settings.current.monitor_cgroup:
+            try:
+                await finish_in_thread(move_to_cgroup, cgroup, pid)
+            except OSError as error:
+                log.warning("monitor.not_moved", cgroup=cgroup, reason=str(error))
 
 
 async def _attach_before_exec(directory: Path, spawned: _SpawnedMonitor) -> ConmonStream:

@@ -541,11 +541,9 @@ async def test_symlinked_dev_proc_or_sys_cannot_escape_the_rootfs(
     assert list(outside.iterdir()) == []
 
 
-async def test_monitor_that_still_waits_is_killed_and_creates_nothing(
-    harness: RuntimeHarness,
-) -> None:
+async def create_empty_bundle(harness: RuntimeHarness) -> MonitorSpec:
     container_id = harness.id_of("abandoned")
-    spec = MonitorSpec(
+    return MonitorSpec(
         container_id=container_id,
         bundle=await harness.bundles.create(container_id),
         runtime=RUNC,
@@ -554,6 +552,12 @@ async def test_monitor_that_still_waits_is_killed_and_creates_nothing(
         stdin=False,
         leave_stdin_open=False,
     )
+
+
+async def test_monitor_that_still_waits_is_killed_and_creates_nothing(
+    harness: RuntimeHarness,
+) -> None:
+    spec = await create_empty_bundle(harness)
     earlier_pids = list_children()
 
     async with harness.monitor.spawn(spec):
@@ -561,3 +565,22 @@ async def test_monitor_that_still_waits_is_killed_and_creates_nothing(
 
     assert list_children() - earlier_pids == set()
     assert await harness.runtime.list_ids() == set()
+
+
+async def test_monitor_is_killed_if_a_start_is_cancelled_during_the_move_to_its_cgroup(
+    harness: RuntimeHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monitor = Conmon(LiveSettings(Settings(exec_root=harness.directory, monitor_cgroup="unused")))
+    spec, loop = await create_empty_bundle(harness), asyncio.get_running_loop()
+    earlier_pids = list_children()
+
+    async with monitor.spawn(spec) as create:
+        creating = asyncio.ensure_future(create())
+        monkeypatch.setattr(
+            "engine.adapters.runtime.conmon.move_to_cgroup",
+            lambda *_: loop.call_soon_threadsafe(creating.cancel),
+        )
+        await asyncio.wait([creating])
+
+    assert creating.cancelled()
+    assert list_children() - earlier_pids == set()
