@@ -48,7 +48,7 @@ class UsageSampler:
         """Schedule a reading for the heartbeat that is sent after this delay, if one is due."""
         due_s = self._clock.now_s() + delay_s
         since_s = self._clock.now_s() if self._reported is None else self._reported.node.time_s
-        if due_s - since_s >= self.period_s:
+        if self._is_failing or due_s - since_s >= self.period_s:
             self._due_s = due_s - _LEAD_S
             self._scheduled.set()
 

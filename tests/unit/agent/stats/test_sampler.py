@@ -90,3 +90,16 @@ async def test_leaders_period_skips_readings_and_widens_the_window(harness: Harn
 
     assert [*map(summarize, reports)] == [None, None, (14.75, 0.25), None, None, (15, 0.25)]
     assert harness.counters.reads == 3
+
+
+async def test_failed_baseline_is_read_again_despite_the_leaders_period() -> None:
+    harness = Harness()
+    harness.sampler.period_s, harness.counters.error = 12, OSError("no /proc")
+    running = asyncio.create_task(harness.sampler.run())
+    await harness.heartbeat()
+    harness.counters.error = None
+
+    reports = [await harness.heartbeat() for _ in range(4)]
+    await cancel(running)
+
+    assert summarize(reports[-1]) == (15, 0.25)
