@@ -69,6 +69,7 @@ def _identify_installation() -> tuple[int, int] | None:
 _INSTALLATION = _identify_installation()
 _placeholders: list[_LazyModule] = []
 _hook_lock = threading.Lock()
+_load_lock = threading.Lock()
 
 
 @contextmanager
@@ -101,7 +102,13 @@ def lazy_imports() -> Iterator[None]:
 async def load(module: object) -> None:
     """Import a lazy module without blocking the event loop. Errors: InstallationChanged."""
     if isinstance(module, _LazyModule) and module.lazy_module is None:
-        await asyncio.to_thread(_import, module)
+        await asyncio.to_thread(_import_in_turn, module)
+
+
+def _import_in_turn(placeholder: _LazyModule) -> None:
+    # Of two threads that import parts of one library, Python may show one a half-loaded package.
+    with _load_lock:
+        _import(placeholder)
 
 
 def load_all() -> None:

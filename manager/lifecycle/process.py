@@ -133,9 +133,9 @@ async def _prepare_standalone(
 ) -> tuple[ManagerOptions, InitConfig] | None:
     """Choose between restart, join and init; return the options and the init config."""
     start_options = await standalone_bootstrap.choose_start_mode(options, state, clock)
-    return start_options, await standalone_bootstrap.load_init_config(
-        options
-    ) if start_options.init else InitConfig()
+    if not start_options.init:
+        return start_options, InitConfig()
+    return start_options, await standalone_bootstrap.load_init_config(options)
 
 
 async def _stays_locked(

@@ -1,9 +1,11 @@
 """A lazy module is imported at its first use, and never from a replaced installation."""
 
+import asyncio
 import builtins
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 
@@ -37,6 +39,30 @@ async def test_load_imports_outside_the_event_loop(feature):
     await load(feature)
 
     assert feature.THREAD is not threading.current_thread()
+
+
+async def test_load_never_sees_a_package_that_another_load_initializes(
+    feature, tmp_path, monkeypatch
+):
+    events = SimpleNamespace(started=threading.Event(), overtaken=threading.Event())
+    monkeypatch.setitem(sys.modules, "sample_events", events)
+    (tmp_path / "sample_package/__init__.py").write_text(
+        "from sample_events import started, overtaken\n"
+        "started.set()\novertaken.wait(0.1)\nIS_READY = True"
+    )
+    (tmp_path / "sample_package/part.py").write_text(
+        "import sys, sample_events\n"
+        "WAS_READY = hasattr(sys.modules['sample_package'], 'IS_READY')\n"
+        "sample_events.overtaken.set()"
+    )
+    with lazy_imports():
+        from sample_package import part  # noqa: PLC0415
+
+    first = asyncio.create_task(load(feature))
+    await asyncio.to_thread(events.started.wait, 20)
+    await asyncio.gather(first, load(part))
+
+    assert sys.modules.pop("sample_package.part").WAS_READY
 
 
 async def test_new_module_is_refused_after_an_upgrade(feature, monkeypatch):
