@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import structlog
+
 from api.types.gateway import gateway_id
 from api.types.overlay import OverlayUpdate
 from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.env import OverlayEnv
+from process.lazy_imports import InstallationChanged
+
+log = structlog.get_logger(__name__)
 
 
 async def adopt_gateway(env: OverlayEnv) -> None:
@@ -24,7 +29,11 @@ async def prepare_routes(env: OverlayEnv, update: OverlayUpdate, node_id: str) -
     state = env.state
     state.node_id = node_id
     if state.gateway is None and state.load_gateway is not None and _needs_gateway(update, node_id):
-        state.gateway = await state.load_gateway()
+        try:
+            state.gateway = await state.load_gateway()
+        except InstallationChanged as error:  # the rest of this and later updates must be applied
+            state.load_gateway = None
+            log.error("gateway.needs_restart", reason=str(error))  # noqa: TRY400 - it is no bug
     if state.gateway is not None:
         await state.gateway.prepare(update)
 

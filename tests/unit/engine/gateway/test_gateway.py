@@ -8,6 +8,7 @@ import sys
 
 import pytest
 from msgspec.structs import replace
+from structlog.testing import capture_logs
 
 from agent.adapters.engine_overlay import EngineOverlay
 from agent.overlay.sync import OverlaySync
@@ -31,6 +32,7 @@ from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS, SandboxRequest
 from engine.networks.shut_down import shut_down
 from engine.overlay.driver import OverlayDriver
 from engine.overlay.gateway import adopt_gateway
+from process.lazy_imports import InstallationChanged
 from tests.fakes.clock import FakeClock
 from tests.fakes.gateway import FakeProxy, FakeTables
 from tests.fakes.node import Daemon, Machine
@@ -141,6 +143,20 @@ async def test_node_without_routes_loads_no_gateway(node):
 
     assert node.env.state.gateway is None
     assert await node.plane.gateway_report() is None
+
+
+async def test_updates_are_applied_if_an_upgrade_has_replaced_the_gateways_modules(node):
+    async def load():
+        raise InstallationChanged("engine.gateway.gateway")
+
+    node.env.state.load_gateway = load
+
+    with capture_logs() as logs:
+        await node.update(network(1, WEB), is_complete=True)
+        await node.change(services=(SHOP,))
+
+    assert node.env.state.find("net1").services == {"web": SHOP}
+    assert [entry["event"] for entry in logs].count("gateway.needs_restart") == 1
 
 
 def test_daemon_imports_nothing_of_the_gateway():
