@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, Generic, TypeVar
 from process.notifier import Notifier
 from transport.core.frames import Http2Error
 from transport.core.http2 import Http2Connection
-from transport.tcp_info import is_host_silent
+from transport.tcp_info import is_host_silent, measure_ack_age_s
 
 if TYPE_CHECKING:
     from transport.call import Call
@@ -27,7 +27,7 @@ _READ_TURN_S: Final = 0.002
 # reading can exceed it.
 _UNSENT_LIMIT_BYTES: Final = 8 << 20
 STALL_TIMEOUT_S: Final = 20.0
-"""How long a peer's event loop may leave a ping unanswered while its host is up."""
+"""How long a stalled event loop or a slow link may delay the answer to a ping."""
 
 CallT = TypeVar("CallT", bound="Call")
 
@@ -183,27 +183,30 @@ class Connection(ABC, Generic[CallT]):
             self._read()  # if this process was stalled, the answer is still in the socket
         if self.is_closed:
             return
-        now_s, timeout_s = time.monotonic(), self.get_ping_timeout_s()
+        now_s = time.monotonic()
         if self._ping_sent_s is None:
             delay_s = self._last_read_s + self.get_ping_interval_s() - now_s
             if delay_s <= 0:
                 self.http2.ping()
                 self.flush()
                 self._ping_sent_s = time.monotonic()
-                delay_s = min(timeout_s, self.get_ping_interval_s())
-        elif (waited_s := now_s - self._ping_sent_s) < timeout_s:
-            delay_s = timeout_s - waited_s
-        elif (
-            self.http2.may_peer_stall
-            and waited_s < STALL_TIMEOUT_S
-            and not is_host_silent(self.socket, timeout_s)
-        ):
-            delay_s = timeout_s
-        else:
+                delay_s = min(self.get_ping_timeout_s(), self.get_ping_interval_s())
+        elif (delay_s := self._compute_ping_wait_s(now_s - self._ping_sent_s)) <= 0:
             self.close("the peer does not answer pings")
-            return
         if not self.is_closed:
             self._timer = self.loop.call_later(max(delay_s, 0.01), self._check_peer)
+
+    def _compute_ping_wait_s(self, waited_s: float) -> float:
+        """Return how much longer to wait for the answer to a ping; at most 0 if it is overdue."""
+        timeout_s = self.get_ping_timeout_s()
+        if waited_s < timeout_s:
+            return timeout_s - waited_s
+        if waited_s >= STALL_TIMEOUT_S:
+            return 0
+        if self.http2.may_peer_stall and not is_host_silent(self.socket, timeout_s):
+            return timeout_s
+        # On a slow link the ping waits behind earlier data, so count from the last delivery.
+        return timeout_s - measure_ack_age_s(self.socket)
 
 
 def describe_os_error(error: OSError) -> str:

@@ -25,6 +25,12 @@ def is_host_silent(tcp_socket: socket.socket, duration_s: float) -> bool:
     return (retransmits > 0 or unanswered_probes > 1) and last_ack_ms >= duration_s * 1000
 
 
+def measure_ack_age_s(tcp_socket: socket.socket) -> float:
+    """Return the time since the last acknowledgement of the peer's kernel."""
+    *_, last_ack_ms = _read_tcp_info(tcp_socket)
+    return last_ack_ms / 1000
+
+
 def has_unread_input(tcp_socket: socket.socket) -> bool:
     """Return whether the kernel holds data that this process has not read."""
     return any(fcntl.ioctl(tcp_socket, termios.FIONREAD, bytes(4)))

@@ -11,9 +11,11 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
 
+import grpc
 import pytest
 
 from api.errors import Unavailable
+from pki import channels
 from pki.channels import open_channel
 from pki.manager_channel import open_manager_channel
 from protos.errors import translate_rpc_errors
@@ -22,6 +24,8 @@ from transport.methods import RpcMethod
 
 # The ping interval (1 or 2 s), the ping timeout (2 s), and a margin for a busy machine.
 _LIMIT_S = 6.5
+_SLOW_BYTES_PER_S = 350_000
+_DOWNLOAD_BYTES = 1_500_000
 _SO_ATTACH_FILTER = 26
 _DROP_ALL = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))  # BPF: return 0
 
@@ -33,12 +37,19 @@ class Relay:
         self._host, _, self._port = address.partition(":")
         self._is_open = asyncio.Event()
         self._is_open.set()
+        self._is_slow = False
         self._tasks: set[asyncio.Task[None]] = set()
         self._writers: list[asyncio.StreamWriter] = []
 
     def freeze(self) -> None:
         """Stop forwarding, like a process that hangs: the kernel still acknowledges packets."""
         self._is_open.clear()
+
+    def slow_down(self) -> None:
+        """Limit the rate, and buffer little, like a slow link."""
+        self._is_slow = True
+        for writer in self._writers:
+            writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 16)
 
     def cut(self) -> None:
         """Drop all packets, like a host without power."""
@@ -50,7 +61,9 @@ class Relay:
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Proxy one connection to the server."""
-        upstream_reader, upstream_writer = await asyncio.open_connection(self._host, self._port)
+        upstream_reader, upstream_writer = await asyncio.open_connection(
+            self._host, self._port, limit=1 << 14
+        )
         self._writers += [writer, upstream_writer]
         for source, target in ((reader, upstream_writer), (upstream_reader, writer)):
             self._tasks.add(asyncio.create_task(self._forward(source, target)))
@@ -67,6 +80,8 @@ class Relay:
             while data := await source.read(65536):
                 await self._is_open.wait()
                 target.write(data)
+                if self._is_slow:
+                    await asyncio.sleep(len(data) / _SLOW_BYTES_PER_S)
 
 
 @dataclass
@@ -91,7 +106,11 @@ async def open_stream(connect: Any) -> AsyncIterator[Harness]:
         finally:
             ended.set()
 
+    async def download(_request: bytes, _context: object) -> bytes:
+        return bytes(_DOWNLOAD_BYTES)
+
     server = build_open_server(credentials)
+    server.add_method(RpcMethod("/t/Download"), download)
     server.add_method(RpcMethod("/t/Stream", has_response_stream=True), stream)
     async with AsyncExitStack() as stack:
         relay = Relay(await stack.enter_async_context(serve_on_loopback(server)))
@@ -124,6 +143,19 @@ async def test_node_detects_a_dead_manager_when_it_sends() -> None:
                 await pending
 
 
+async def test_ping_may_wait_behind_data_on_a_slow_link(monkeypatch) -> None:
+    # The relay shares this process, so a longer timeout leaves a margin for a busy machine.
+    monkeypatch.setattr("transport.server._PING_INTERVAL_S", 0.1)
+    monkeypatch.setattr("transport.server._PING_TIMEOUT_S", 2.5)
+    async with open_stream(open_channel) as harness:
+        harness.relay.slow_down()
+
+        response = await harness.channel.unary_unary("/t/Download")(b"")
+
+        assert len(response) == _DOWNLOAD_BYTES
+        assert not harness.ended.is_set()
+
+
 async def test_managers_detect_each_others_dead_host() -> None:
     async with open_stream(open_manager_channel) as harness, asyncio.timeout(_LIMIT_S):
         harness.relay.cut()
@@ -133,8 +165,15 @@ async def test_managers_detect_each_others_dead_host() -> None:
             await anext(harness.messages)
 
 
-async def test_idle_node_and_stalled_manager_keep_their_streams() -> None:
-    async with open_stream(open_channel) as node, open_stream(open_manager_channel) as manager:
+async def test_streams_outlast_an_idle_node_and_a_stalled_manager(monkeypatch) -> None:
+    options = {**dict(channels._CLIENT_OPTIONS), "grpc.keepalive_time_ms": 1000}
+    monkeypatch.setattr(channels, "_CLIENT_OPTIONS", tuple(options.items()))
+    async with (
+        open_stream(open_channel) as node,
+        open_stream(open_channel) as waiting_node,
+        open_stream(open_manager_channel) as manager,
+    ):
+        waiting_node.relay.freeze()
         manager.relay.freeze()
 
         with suppress(TimeoutError):
@@ -142,5 +181,6 @@ async def test_idle_node_and_stalled_manager_keep_their_streams() -> None:
                 await node.ended.wait()
 
         assert not node.ended.is_set()
+        assert waiting_node.channel.get_state() is grpc.ChannelConnectivity.READY
         assert not manager.ended.is_set()
         assert manager.channel.get_connection() is not None
