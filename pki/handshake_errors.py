@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
+from contextlib import suppress
 
 from api.errors import SkepError
 from pki.certificates import MANAGER_NAME
@@ -42,13 +43,25 @@ async def diagnose_handshake(
     """Return why a connection fails; None if certificates are not the reason."""
     try:
         async with asyncio.timeout(timeout_s):
-            return await asyncio.to_thread(_try_handshake, address, credentials, timeout_s)
+            return await asyncio.to_thread(_diagnose, address, credentials, timeout_s)
     except (OSError, TimeoutError, ValueError):
         return None
 
 
+def _diagnose(address: str, credentials: Credentials, timeout_s: float) -> SkepError | None:
+    # Managers up to 0.2.0 reject a certificate by closing the connection without an alert. A busy
+    # or stopping manager may close one too, but hardly two in a row.
+    for _ in range(2):
+        with suppress(EOFError):
+            return _try_handshake(address, credentials, timeout_s)
+    return CertificateRejected(address)
+
+
 def _try_handshake(address: str, credentials: Credentials, timeout_s: float) -> SkepError | None:
-    """Attempt a blocking handshake; the event loop's TLS would log a traceback if it is aborted."""
+    """Attempt a blocking handshake; the event loop's TLS would log a traceback if it is aborted.
+
+    Errors:  EOFError if the manager closes the connection after the handshake; OSError.
+    """
     host, _, port = address.rpartition(":")
     with socket.create_connection((host.strip("[]"), int(port)), timeout_s) as tcp_socket:
         context = build_client_context(credentials)
@@ -59,7 +72,8 @@ def _try_handshake(address: str, credentials: Credentials, timeout_s: float) -> 
         with tls_socket:
             # In TLS 1.3, the client learns that its certificate was rejected at the first read.
             try:
-                tls_socket.recv(1)
+                if not tls_socket.recv(1):
+                    raise EOFError
             except ssl.SSLError:
                 return CertificateRejected(address)
     return None

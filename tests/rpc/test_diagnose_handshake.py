@@ -18,11 +18,12 @@ from agent.ports.dispatcher import SessionRequest
 from api.errors import Unavailable
 from api.types.nodes import NodeDescription
 from pki.channels import Credentials
-from pki.handshake_errors import diagnose_handshake
+from pki.handshake_errors import CertificateRejected, diagnose_handshake
 from pki.manager_channel import open_manager_channel
 from pki.ssl_context import load_credentials
 from tests.authority import Authority
 from tests.rpc.auth_server import MANAGER, WORKER
+from tests.rpc.servers import serve_grpcio
 
 ROOT = Authority()
 CONTEXT = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -49,15 +50,28 @@ def address() -> Iterator[str]:
         thread.join()
 
 
-async def test_connection_that_is_merely_closed_is_no_rejection(address: str, monkeypatch) -> None:
-    monkeypatch.setattr(
-        HandshakeHandler,
-        "handle",
-        lambda self: CONTEXT.wrap_socket(self.request, server_side=True).close(),
-    )
+async def test_connection_that_is_closed_once_is_no_rejection(address: str, monkeypatch) -> None:
+    greetings = [b"", b"settings"]
+
+    def greet(handler: HandshakeHandler) -> None:
+        with CONTEXT.wrap_socket(handler.request, server_side=True) as session:
+            session.sendall(greetings.pop(0))
+
+    monkeypatch.setattr(HandshakeHandler, "handle", greet)
     credentials = ROOT.issue(WORKER).credentials(ROOT.certificate)
 
     assert await diagnose_handshake(address, credentials) is None
+
+
+async def test_rejection_by_a_manager_of_an_earlier_release_is_recognized() -> None:
+    """Its grpcio server closes the connection without an alert."""
+    credentials = Authority("other").issue(WORKER).credentials(ROOT.certificate)
+    manager = ROOT.issue(MANAGER).credentials(ROOT.certificate)
+
+    async with serve_grpcio(manager, lambda _: None) as port:
+        error = await diagnose_handshake(f"127.0.0.1:{port}", credentials, timeout_s=60)
+
+    assert isinstance(error, CertificateRejected)
 
 
 async def test_handshake_that_timed_out_is_not_diagnosed(monkeypatch) -> None:
