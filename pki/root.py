@@ -1,7 +1,8 @@
 """Fetch a cluster's root CA certificate, and verify it against the digest in the join token.
 
 This also distinguishes a rejected token from an unreachable manager. After the handshake, a manager
-that rejects the token sends a TLS alert; otherwise it sends its HTTP/2 connection preface.
+that rejects the token sends a TLS alert (up to 0.2.0, it only closes the connection); otherwise it
+sends its HTTP/2 connection preface.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from pki.certificates import to_der, to_pem
 from pki.channels import Credentials
 from pki.errors import BadCertificate, ManagerUnreachable
 from pki.join import derive_join_credentials
-from pki.ssl_context import get_peer_chain, load_credentials
+from pki.ssl_context import create_cluster_context, get_peer_chain, load_credentials
 from pki.tokens import JoinToken, root_digest
 
 
@@ -73,11 +74,9 @@ def _create_unverified_context(credentials: Credentials) -> ssl.SSLContext:
     It requires TLS 1.3, where the client's handshake completes before the manager verifies the
     client's certificate, so the manager's chain is available even if the token is rejected.
     """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context = create_cluster_context()
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
-    context.set_alpn_protocols(["h2"])
     load_credentials(context, credentials)
     return context
 

@@ -9,6 +9,7 @@ from typing import Any
 from cryptography import x509
 
 from pki.channels import Credentials
+from pki.errors import BadCertificate
 from process.memory_files import open_memory_file
 
 _ENCODING_DER = 2  # the value of `_ssl.ENCODING_DER`
@@ -20,23 +21,40 @@ def load_credentials(context: ssl.SSLContext, credentials: Credentials) -> None:
         context.load_cert_chain(path)
 
 
+def create_cluster_context(
+    *, is_server: bool = False, extra_protocols: Sequence[str] = ()
+) -> ssl.SSLContext:
+    """Return a context for the managers' port, without certificates: TLS 1.3 and HTTP/2."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    # A user's root may have an RSA key of 1,024 bits, which grpcio accepts and Python's default
+    # level refuses. The lower level adds no cipher or key exchange to TLS 1.3.
+    context.set_ciphers("DEFAULT:@SECLEVEL=1")
+    context.set_alpn_protocols(["h2", *extra_protocols])
+    return context
+
+
 def build_client_context(
     credentials: Credentials, extra_protocols: Sequence[str] = ()
 ) -> ssl.SSLContext:
     """Return the context of an HTTP/2 client that trusts only the cluster's roots."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context = create_cluster_context(extra_protocols=extra_protocols)
     context.load_verify_locations(cadata=credentials.roots.decode())
-    context.set_alpn_protocols(["h2", *extra_protocols])
     load_credentials(context, credentials)
     return context
 
 
 def get_peer_chain(connection: Any) -> list[x509.Certificate]:
-    """Return the certificates that the peer of an SSLSocket or SSLObject sent, its own first."""
+    """Return the certificates that the peer of an SSLSocket or SSLObject sent, its own first.
+
+    Errors:  BadCertificate.
+    """
     if hasattr(connection, "get_unverified_chain"):  # public from Python 3.13 on
         encoded = connection.get_unverified_chain()
     else:
         chain = connection._sslobj.get_unverified_chain()  # noqa: SLF001 - Python 3.11 and 3.12
         encoded = [certificate.public_bytes(_ENCODING_DER) for certificate in chain or ()]
-    return [x509.load_der_x509_certificate(der) for der in encoded]
+    try:
+        return [x509.load_der_x509_certificate(der) for der in encoded]
+    except (ValueError, x509.InvalidVersion) as cause:
+        raise BadCertificate("the peer's chain has a malformed certificate") from cause

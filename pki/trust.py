@@ -49,9 +49,8 @@ class TrustStore:
         a root signed (cross-signed during a rotation). A token holder could claim any subject.
         Errors:  BadCertificate if neither a root nor a token's CA signed it.
         """
-        if find_issuer(certificate, self.roots) or find_issuer(
-            certificate, self._find_intermediates(chain)
-        ):
+        issuer = find_issuer(certificate, self.roots)
+        if issuer or find_issuer(certificate, self._find_intermediates(chain)):
             return parse_identity(certificate)
         if find_issuer(certificate, self.join_cas) is not None:
             return JOINING_IDENTITY

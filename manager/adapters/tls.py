@@ -6,7 +6,7 @@ import ssl
 from dataclasses import replace
 
 from pki.channels import Credentials
-from pki.ssl_context import load_credentials
+from pki.ssl_context import create_cluster_context, load_credentials
 from pki.trust import TrustStore
 
 
@@ -34,11 +34,9 @@ def _build_context(credentials: Credentials, trust: TrustStore) -> ssl.SSLContex
 
     A joining node looks in the chain for the root whose digest is in its join token.
     """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context = create_cluster_context(is_server=True)
     context.verify_mode = ssl.CERT_REQUIRED
     context.num_tickets = 0  # a resumed session would skip the check of the certificate
-    context.set_alpn_protocols(["h2"])
     context.load_verify_locations(cadata=trust.bundle().decode())
     load_credentials(context, replace(credentials, chain=credentials.chain + trust.roots_pem()))
     return context

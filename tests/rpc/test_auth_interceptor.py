@@ -6,7 +6,9 @@ tokens and the server's certificate can change without a restart.
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -17,6 +19,7 @@ from api.errors import Forbidden, Unauthenticated, Unavailable, Unsupported
 from pki.certificates import CertificateRole, Identity, to_der, to_pem
 from pki.channels import Credentials, open_channel
 from pki.join import derive_join_ca, derive_join_credentials
+from pki.manager_channel import open_manager_channel
 from pki.tokens import new_join_token
 from pki.trust import TrustStore
 from tests.authority import DAY, Authority, name
@@ -111,6 +114,19 @@ async def test_certificate_that_names_no_node_is_refused(server: AuthServer) -> 
 
     with pytest.raises(Unauthenticated):
         await server.call(issued.credentials(server.root.certificate))
+
+
+async def test_chain_with_a_malformed_certificate_is_refused(server: AuthServer) -> None:
+    """OpenSSL ignores a certificate that it does not need, here of the undefined version 6."""
+    malformed = to_der(Authority("other").certificate).replace(
+        bytes.fromhex("a003020102"), bytes.fromhex("a003020105"), 1
+    )
+    credentials = server.root.issue(WORKER).credentials(server.root.certificate)
+    chain = credentials.chain + ssl.DER_cert_to_PEM_cert(malformed).encode()
+
+    async with open_manager_channel(server.address, replace(credentials, chain=chain)) as channel:
+        with pytest.raises(Unauthenticated, match="malformed"):
+            await channel.unary_unary("/t/All")(b"")
 
 
 async def test_expired_certificate_fails_the_handshake(server: AuthServer) -> None:

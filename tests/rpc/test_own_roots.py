@@ -1,0 +1,61 @@
+"""OpenSSL, which managers use, accepts the same roots as the grpcio of earlier releases."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import rsa
+
+from manager.adapters.issuer import LocalIssuer
+from manager.core.ca.signer import SigningCa
+from manager.ports.issuer import RootKeyPair
+from pki.certificates import create_builder, new_csr, to_pem
+from pki.channels import Credentials
+from pki.keys import key_to_pem, new_key
+from pki.manager_channel import open_manager_channel
+from tests.authority import DAY, name
+from tests.rpc.auth_server import MANAGER
+from tests.rpc.servers import build_open_server, serve_on_loopback
+
+ISSUER = LocalIssuer()
+
+
+def new_short_rsa_root() -> RootKeyPair:
+    key = rsa.generate_private_key(65_537, 1024)  # `swarm ca --rotate` accepts it
+    now = datetime.now(UTC)
+    certificate = (
+        create_builder(name(CN="own"), key.public_key(), now - DAY, now + 400 * DAY)
+        .issuer_name(name(CN="own"))
+        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+        .sign(key, hashes.SHA256())
+    )
+    pem = key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    return ISSUER.validate_root(to_pem(certificate).decode(), pem.decode())
+
+
+def issue(signer: SigningCa, *roots: RootKeyPair) -> Credentials:
+    key = new_key()
+    chain = ISSUER.issue(signer, new_csr(key), MANAGER, 0)
+    return Credentials("".join(root.certificate for root in roots).encode(), chain, key_to_pem(key))
+
+
+@pytest.mark.parametrize("create_root", [ISSUER.new_root, new_short_rsa_root])
+async def test_manager_that_missed_the_start_of_a_rotation_connects_in_both_directions(create_root):
+    old, new = create_root(), ISSUER.new_root()
+    cross_signed = ISSUER.cross_sign(new.certificate, old)
+    outdated = issue(SigningCa(old.certificate, old.key), old)
+    renewed = issue(SigningCa(new.certificate, new.key, cross_signed), old, new)
+
+    for server, client in ((renewed, outdated), (outdated, renewed)):
+        async with (
+            serve_on_loopback(build_open_server(server)) as address,
+            open_manager_channel(address, client) as channel,
+        ):
+            await channel.connect()
+
+            assert channel.get_connection() is not None
