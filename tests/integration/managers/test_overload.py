@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -16,28 +17,36 @@ from tests.integration.managers.process import ManagerProcess, ManagerResponse, 
 
 AGENTS = 40
 TASKS = 1000
-CLIENTS = 300
+FIRST_CLIENTS = 300
+MAX_CLIENTS = 900
 TIMEOUT_S = 240
 
 
 @contextmanager
 def flood(manager: ManagerProcess) -> Iterator[list[ManagerResponse]]:
-    """Let many clients list all tasks until one of them is refused; yield the refusals."""
+    """Let many clients list all tasks until one of them is refused; yield the refusals.
+
+    Each response starts another client, so that the queue also grows on a fast machine.
+    """
     refusals: list[ManagerResponse] = []
     should_stop = False
+    turns = threading.Semaphore(FIRST_CLIENTS)
 
     def list_tasks() -> None:
+        turns.acquire()
         while not refusals and not should_stop:
             response = manager.request("GET", "/tasks", timeout_s=TIMEOUT_S)
             if response.status != 200:
                 refusals.append(response)
+            turns.release()
 
-    with ThreadPoolExecutor(CLIENTS) as pool:
-        clients: list[Future[None]] = [pool.submit(list_tasks) for _ in range(CLIENTS)]
+    with ThreadPoolExecutor(MAX_CLIENTS) as pool:
+        clients: list[Future[None]] = [pool.submit(list_tasks) for _ in range(MAX_CLIENTS)]
         try:
             yield refusals
         finally:
             should_stop = True
+            turns.release(MAX_CLIENTS)
     if manager.process is not None and manager.process.poll() is None:
         for client in clients:
             client.result()
