@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import fcntl
 import socket
 import struct
+import termios
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
@@ -19,6 +21,7 @@ from pki import channels
 from pki.channels import open_channel
 from pki.manager_channel import open_manager_channel
 from protos.errors import translate_rpc_errors
+from tests.fakes.small_cluster import until
 from tests.rpc.servers import build_open_server, new_manager_credentials, serve_on_loopback
 from transport.methods import RpcMethod
 
@@ -28,6 +31,10 @@ _SLOW_BYTES_PER_S = 350_000
 _DOWNLOAD_BYTES = 1_500_000
 _SO_ATTACH_FILTER = 26
 _DROP_ALL = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))  # BPF: return 0
+
+
+def has_unacknowledged_output(tcp_socket: socket.socket) -> bool:
+    return any(fcntl.ioctl(tcp_socket, termios.TIOCOUTQ, bytes(4)))
 
 
 class Relay:
@@ -51,13 +58,14 @@ class Relay:
         for writer in self._writers:
             writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 16)
 
-    def cut(self) -> None:
+    async def cut(self) -> None:
         """Drop all packets, like a host without power."""
+        sockets = [writer.get_extra_info("socket") for writer in self._writers]
+        # The filter only drops input, so a retransmission would still be a sign of life.
+        await until(lambda: not any(map(has_unacknowledged_output, sockets)))
         program = struct.pack("HP", 1, ctypes.addressof(_DROP_ALL))
-        for writer in self._writers:
-            writer.get_extra_info("socket").setsockopt(
-                socket.SOL_SOCKET, _SO_ATTACH_FILTER, program
-            )
+        for tcp_socket in sockets:
+            tcp_socket.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, program)
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Proxy one connection to the server."""
@@ -134,7 +142,7 @@ async def test_manager_detects_a_dead_node() -> None:
 
 async def test_node_detects_a_dead_manager_when_it_sends() -> None:
     async with open_stream(open_channel) as harness, asyncio.timeout(_LIMIT_S):
-        harness.relay.cut()
+        await harness.relay.cut()
 
         heartbeat = harness.channel.unary_unary("/t/Heartbeat")(b"")
 
@@ -158,7 +166,7 @@ async def test_ping_may_wait_behind_data_on_a_slow_link(monkeypatch) -> None:
 
 async def test_managers_detect_each_others_dead_host() -> None:
     async with open_stream(open_manager_channel) as harness, asyncio.timeout(_LIMIT_S):
-        harness.relay.cut()
+        await harness.relay.cut()
 
         await harness.ended.wait()
         with pytest.raises(Unavailable, match="does not answer pings"):
