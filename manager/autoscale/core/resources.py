@@ -51,11 +51,11 @@ def collect_usage(
         side = []
         for task in tasks:
             sample = stats.get_task(task.id, now_s)
-            started_s = now_s - (now_ns - task.running_ns) / 1e9
-            if (now_s if sample is None else sample.time_s) < started_s + warm_up_s:
-                warming_up += 1
-            elif sample is None:
+            warm_s = now_s - (now_ns - task.running_ns) / 1e9 + warm_up_s
+            if sample is None and now_s >= max(warm_s, stats.started_s) + stats.extra_wait_s:
                 unreported += 1
+            elif sample is None or sample.time_s < warm_s:
+                warming_up += 1
             else:
                 usage, limit = sample.usage, get_limit(task.spec, Metric.CPU)
                 side.append(TaskUsage(usage.cpu_cores, usage.memory_bytes, limit))

@@ -57,6 +57,11 @@ class StatsStore:
             _MAX_AGE_PERIODS * max(self._get_period_s(), self.sample_period_s), _MIN_MAX_AGE_S
         )
 
+    @property
+    def extra_wait_s(self) -> float:
+        """How much longer than by default a first sample may take, due to longer periods."""
+        return self.max_age_s - _MIN_MAX_AGE_S
+
     def compute_node_period_s(self, node_id: str) -> float:
         """Return a node's time between samples. It varies, so that nodes do not report together."""
         return self.sample_period_s * (0.75 + crc32(node_id.encode()) / 2**33)

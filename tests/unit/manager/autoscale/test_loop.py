@@ -182,6 +182,20 @@ def test_unreachable_prometheus_leads_to_the_fallback(sim, backlog):
     assert (sim.replicas, sim.status.Problem) == (backlog // 10, "")
 
 
+def test_new_leader_of_a_large_cluster_awaits_the_first_samples_before_the_fallback(sim):
+    sim.deploy(stack_spec({**CPU, "fallback": 5}))
+    sim.run(60)
+    sim.silent_nodes = set(NODES)
+    sim.cluster.replace_leader(1, from_snapshot=False)
+    sim.cluster.leader.sessions.stats.sample_period_s = 25
+
+    sim.run(50)
+    assert (sim.history, sim.status.Problem) == ([1], "")
+
+    sim.run(40)
+    assert sim.history == [1, 5]
+
+
 def test_node_without_a_gateway_keeps_a_service_from_scaling_to_zero(sim):
     sim.silent_nodes = {NODES[2]}
     sim.deploy(stack_spec({**REQUESTS, "min": 0, "down-window": "5s"}, ROUTE))
