@@ -255,6 +255,8 @@ class OrchestrateLoop:
         )
         self._node_dependent_ids.discard(service.id)
         self._drained_ids.discard(service.id)
+        if service.is_removed:
+            return
         if is_stranded or view.should_rebalance or is_global(service):
             self._node_dependent_ids.add(service.id)
         if any(is_moving_tasks(node) for _, node in nodes):
