@@ -22,6 +22,11 @@ class BurstCoalescer:
         self.is_bursting = False
         """Whether the last event was part of a burst."""
 
+    @property
+    def max_wait_s(self) -> float:
+        """The longest time until the callbacks so far have run."""
+        return self._delay_s if self._callbacks else 0.0
+
     def count_event(self, now_s: float) -> None:
         """Record an event."""
         paid_until_s = max(self._paid_until_s, now_s) + _SPACING_S

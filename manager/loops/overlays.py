@@ -13,7 +13,10 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Iterable, Mapping
+from functools import partial
 
+from api.errors import SkepError
+from api.types.access import AccessScope
 from api.types.overlay import OverlayUpdate
 from manager.core.dispatcher.node_status import is_awaited
 from manager.core.dispatcher.overlay_assignments import OverlayAssignments
@@ -26,6 +29,7 @@ from manager.core.dispatcher.overlays import (
     find_dirty_for_task,
 )
 from manager.core.network_keys import get_keyring
+from manager.core.objects.access import AccessSettings
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
@@ -35,6 +39,7 @@ from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.tables import (
+    ACCESS_SETTINGS,
     ACME_ACCOUNTS,
     CERTIFICATES,
     CLUSTERS,
@@ -74,6 +79,8 @@ class OverlayLoop:
         self._ingress_id = ""
         self._networks = OverlayNetworks()
         self._has_read_store = False
+        self._is_reading_events = False
+        self._events_read = Notifier()
         self._outboxes: dict[str, Outbox] = {}
         self._open_rounds = OpenRounds()
         self._round_due = Notifier()
@@ -87,7 +94,7 @@ class OverlayLoop:
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
         tables = TASKS, SERVICES, NETWORKS, NODES, CLUSTERS, SECRETS, CERTIFICATES, ACME_ACCOUNTS
-        filters = (WatchFilter(table) for table in tables)
+        filters = (WatchFilter(table) for table in (*tables, ACCESS_SETTINGS))
         await wait_first(
             run_controller(self, self._store, self._clock, *filters), self._run_rounds()
         )
@@ -103,6 +110,7 @@ class OverlayLoop:
 
     def on_event(self, event: StoreEvent) -> None:
         """Queue a change for the next round."""
+        self._is_reading_events = True
         is_deleted = event.action is Action.REMOVE
         match event.object:
             case Task() as task:
@@ -111,8 +119,7 @@ class OverlayLoop:
                     self._enqueue(dirty, task.node_id)
                 return
             case Service() as service:
-                for version in filter(None, (event.old, service)):
-                    self._enqueue(find_dirty_for_service(version, self._ingress_id))
+                self._enqueue_services(filter(None, (event.old, service)))
             case Network() as network:
                 if network.spec.Ingress:
                     self._ingress_id = "" if is_deleted else network.id
@@ -123,11 +130,14 @@ class OverlayLoop:
                 self._enqueue(find_dirty_for_node(self._store.view(), old, new), node.id)
             case Cluster() as cluster if get_keyring(cluster) != get_keyring(event.old):
                 self._open_round().node_ids.update(self._outboxes)
-        for affected in find_affected_services(self._store.view(), event):
-            self._enqueue(find_dirty_for_service(affected, self._ingress_id))
+            case AccessSettings() as settings if _list_scopes(settings) != _list_scopes(event.old):
+                self._open_round().is_resync = True  # the scopes decide which aliases are hidden
+        self._enqueue_services(find_affected_services(self._store.view(), event))
 
     async def reconcile(self) -> float:
-        """Do nothing: rounds have a task of their own, so that they never hold up the events."""
+        """Note that all events are read. Rounds have their own task, and never hold up events."""
+        self._is_reading_events = False
+        self._events_read.notify()
         return NEVER
 
     def check_session(self, node_id: str, session_id: str) -> None:
@@ -158,7 +168,9 @@ class OverlayLoop:
 
     async def wait_confirmed(self) -> None:
         """Wait, without a timeout, until all nodes have confirmed the current state."""
-        await self._clock.sleep(_QUEUE_DELAY_S)
+        await self._clock.sleep(self._store.watch_delay_s + _QUEUE_DELAY_S)
+        if self._is_reading_events:
+            await self._events_read.wait()
         round_number = self._last_round
         while True:
             await self._open_rounds.wait_closed(round_number)
@@ -181,7 +193,7 @@ class OverlayLoop:
         """
         assignments = OverlayAssignments(node_id, supports_target_deltas=supports_target_deltas)
         outbox = Outbox(assignments, self._open_rounds)
-        self._sessions.attach(node_id, session_id, outbox.close)
+        self._sessions.attach(node_id, session_id, partial(self._end_stream, node_id, outbox))
         self._remove_outbox(node_id)
         self._outboxes[node_id] = outbox
         self._nodes_without_stream.discard(node_id)
@@ -195,8 +207,13 @@ class OverlayLoop:
                     yield update
                 del update  # an idle stream must not keep an outdated copy of a network
         finally:
-            if self._outboxes.get(node_id) is outbox:
-                self._remove_outbox(node_id)
+            self._end_stream(node_id, outbox, NoSession())
+
+    def _end_stream(self, node_id: str, outbox: Outbox, reason: SkepError) -> None:
+        """Close a stream, and at once count its node as without one: it may have a new session."""
+        outbox.close(reason)
+        if self._outboxes.get(node_id) is outbox:
+            self._remove_outbox(node_id)
 
     def _remove_outbox(self, node_id: str) -> None:
         if (outbox := self._outboxes.pop(node_id, None)) is not None:
@@ -225,6 +242,10 @@ class OverlayLoop:
             next_round.add(dirty)
             next_round.node_ids.add(node_id)
 
+    def _enqueue_services(self, services: Iterable[Service]) -> None:
+        for service in services:
+            self._enqueue(find_dirty_for_service(service, self._ingress_id))
+
     def _open_round(self) -> _Round:
         """Return the round that collects changes."""
         if self._next_round is None:
@@ -243,7 +264,7 @@ class OverlayLoop:
             finally:
                 self._open_rounds.release(current.number)
 
-    async def _refresh(self, current: _Round) -> set[str]:
+    async def _refresh(self, current: _Round) -> list[str]:
         """Update the networks and the subscriptions; return the nodes that may have news."""
         view, time_slice = self._store.view(), TimeSlice(now_s=self._clock.now_s)
         if current.is_resync:
@@ -265,7 +286,8 @@ class OverlayLoop:
             if node_id in self._outboxes:
                 self._networks.subscribe(node_id, self._store.view())
                 await time_slice.yield_if_over()
-        return node_ids | current.node_ids
+        # A new task's node comes first: it drops packets from nodes that it does not know yet.
+        return [*current.node_ids, *(node_ids - current.node_ids)]
 
     async def _wake(self, node_ids: Iterable[str], round_number: int) -> None:
         outboxes = filter(None, map(self._outboxes.get, node_ids))
@@ -273,6 +295,10 @@ class OverlayLoop:
             outbox.wake(round_number)
             if count % _WAKES_PER_INTERVAL == 0:
                 await self._clock.sleep(_WAKE_INTERVAL_S)
+
+
+def _list_scopes(settings: AccessSettings | None) -> list[AccessScope]:
+    return [] if settings is None or settings.policy is None else settings.policy.Scopes
 
 
 class _Round:

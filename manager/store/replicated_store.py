@@ -103,6 +103,11 @@ class ReplicatedStore:
         return StoreWatch(self._watchers, filters, since, limit, self._wakeups)
 
     @property
+    def watch_delay_s(self) -> float:
+        """The longest time until all watches are woken for the changes so far."""
+        return 0.0 if self._wakeups is None else self._wakeups.max_wait_s
+
+    @property
     def history_start(self) -> int:
         """The lowest version that `watch` accepts as `since`."""
         return self._watchers.history_start

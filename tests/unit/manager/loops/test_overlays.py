@@ -16,6 +16,7 @@ from api.access.redactor import Redactor
 from api.addresses import AddressOutside
 from api.cluster_errors import FailedPrecondition
 from api.errors import SkepError
+from api.types.access import AccessPolicy, AccessScope
 from api.types.cluster_networks import (
     EndpointSpec,
     NetworkAttachmentConfig,
@@ -35,10 +36,13 @@ from manager.cluster.services.inspect import inspect_service
 from manager.cluster.tasks.render import to_api as task_to_api
 from manager.core.dispatcher.network_members import is_target
 from manager.core.dispatcher.node_status import mark_unknown
+from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.core.objects.network import Network
 from manager.core.objects.task import Task
 from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.overlays import OverlayLoop
+from process.bursts import BurstCoalescer
+from process.tasks import cancel
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas, spec
 
@@ -128,11 +132,14 @@ class OverlayHarness:
 
 
 @asynccontextmanager
-async def overlay_harness(*, supports_target_deltas: bool = True) -> AsyncIterator[OverlayHarness]:
-    """Yield a cluster of two workers with a network `net`."""
+async def overlay_harness(
+    *, supports_target_deltas: bool = True, wakeups: BurstCoalescer | None = None
+) -> AsyncIterator[OverlayHarness]:
+    """Yield a cluster of two workers with a network `net`. `wakeups` wakes the overlay loop."""
     async with service_cluster(workers=2) as cluster:
         network = Network(id="net", spec=NetworkSpec(Name="net_name", Attachable=True))
         await cluster.store.update(lambda tx: add_network(tx, network))
+        cluster.store._wakeups = wakeups
         harness = OverlayHarness(cluster, supports_target_deltas=supports_target_deltas)
         running = asyncio.ensure_future(harness.loop.run())
         for node_id in harness.views:
@@ -448,6 +455,71 @@ async def test_wait_settled_waits_for_a_node_whose_connection_broke() -> None:
 
         assert (done_while_away, done_before_confirmation) == (False, False)
         assert waiting.result()
+
+
+async def confirm_all(harness: OverlayHarness) -> None:
+    """Confirm the first update of each node."""
+    await harness.cluster.settle(lambda: all(view.sequence for view in harness.views.values()))
+    for node_id, agent in harness.cluster.agents.items():
+        harness.loop.confirm(node_id, agent.session_id, harness.views[node_id].sequence)
+
+
+async def is_done_after_a_while(harness: OverlayHarness, waiting: asyncio.Future[None]) -> bool:
+    """Return whether a wait ends within two seconds of the cluster's clock; else cancel it."""
+    for _ in range(20):
+        await harness.cluster.settle(true_on_second_call())
+    is_done = waiting.done()
+    await cancel(waiting)
+    return is_done
+
+
+async def test_new_session_does_not_confirm_the_updates_of_the_old_one() -> None:
+    async with overlay_harness() as harness:
+        cluster = harness.cluster
+        await cluster.settle(lambda: all(view.sequence for view in harness.views.values()))
+        harness.loop.confirm("w1", cluster.agents["w1"].session_id, harness.views["w1"].sequence)
+        waiting = asyncio.ensure_future(harness.loop.wait_confirmed())
+        for _ in range(3):
+            await cluster.settle(true_on_second_call())
+
+        await cluster.agents["w2"].disconnect()
+        await cluster.agents["w2"].connect()
+
+        assert not await is_done_after_a_while(harness, waiting)
+
+
+class EndlessBurst(BurstCoalescer):
+    """Defers every callback."""
+
+    def count_event(self, now_s: float) -> None:
+        self.is_bursting = True
+
+
+async def test_change_is_not_confirmed_while_a_burst_defers_its_event() -> None:
+    async with overlay_harness(wakeups=EndlessBurst(delay_s=600)) as harness:
+        await confirm_all(harness)
+        await harness.cluster.store.update(lambda tx: add_network(tx, new_ingress_network()))
+
+        waiting = asyncio.ensure_future(harness.loop.wait_confirmed())
+
+        assert not await is_done_after_a_while(harness, waiting)
+
+
+async def test_alias_is_hidden_once_its_network_is_outside_the_scope() -> None:
+    async with overlay_harness() as harness:
+        cluster, view = harness.cluster, harness.views["w1"]
+        service_id = await cluster.create(replace(on_net(2), Name="shop_alias"))
+        await cluster.store.update(
+            lambda tx: tx.services.update(replace(tx.services.require(service_id), owner="shop"))
+        )
+        await cluster.settle(lambda: len(view.targets("net", service_id)) == 2)
+        assert view.networks["net"][1][service_id].names == ("shop_alias", "alias")
+
+        policy = AccessPolicy(Scopes=[AccessScope(Name="shop")])
+        settings = AccessSettings(id=ACCESS_SETTINGS_ID, policy=policy)
+        await cluster.store.update(lambda tx: tx.access_settings.create(settings))
+
+        await cluster.settle(lambda: view.networks["net"][1][service_id].names == ("shop_alias",))
 
 
 async def test_scaling_sends_only_the_changed_targets() -> None:

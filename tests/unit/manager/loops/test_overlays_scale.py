@@ -43,6 +43,7 @@ class Mesh:
         self.ingress = new_ingress_network()
         self.views = {node_id: NodeView() for node_id in cluster.agents}
         self.service_id = ""
+        self.updated_ids: list[str] = []
 
     async def listen(self, node_id: str) -> None:
         session_id = self.cluster.agents[node_id].session_id
@@ -50,6 +51,7 @@ class Mesh:
             (message,) = overlay_messages.split_update(update)
             for change in from_wire(message).networks:
                 self.views[node_id].apply(change)
+            self.updated_ids.append(node_id)
             self.loop.confirm(node_id, session_id, message.sequence)
 
     def list_members(self, node_id: str) -> set[str]:
@@ -121,6 +123,18 @@ async def test_change_is_built_and_encoded_once_for_all_nodes(
 
         assert mesh.has_targets(0)
         assert calls == {"build_network_member": 1, "change_to_wire": 1}
+
+
+async def test_node_of_a_changed_task_is_updated_first() -> None:
+    async with running_mesh() as mesh:
+        mesh.updated_ids.clear()
+        (task,) = mesh.cluster.running(mesh.service_id)
+
+        unhealthy = replace(task, status=replace(task.status, Err=UNHEALTHY))
+        await mesh.cluster.store.update(lambda tx: tx.tasks.update(unhealthy))
+        await mesh.wait_confirmed()
+
+        assert (mesh.updated_ids[0], len(mesh.updated_ids)) == (task.node_id, NODES)
 
 
 async def test_targets_that_exceed_a_message_are_split_and_rejoined(
