@@ -12,11 +12,11 @@ from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
 from agent.swarm.shared_call import SharedCall
 from api.errors import SkepError
-from api.swarm_errors import NoLeader
 from api.types.swarm import PeerNode, SwarmInfo
 
 _MANAGER_TIMEOUT_S = 3.0
 _LEADER_TIMEOUT_S = 1.5
+SLOW_LEADER_MESSAGE = "the swarm's leader is slow to answer: `skep status` shows its state"
 
 
 class SwarmView:
@@ -71,8 +71,9 @@ class SwarmView:
         """Return the manager's part of the status, or the reason why it is missing."""
         try:
             async with asyncio.timeout(_MANAGER_TIMEOUT_S):
-                response = await fetch(self.manager, ManagerRequest(b"GET", b"/info"))
+                # In this order, a short election is over before /info reports a missing leader.
                 reason = await self._fetch_not_ready_reason()
+                response = await fetch(self.manager, ManagerRequest(b"GET", b"/info"))
             if response.status != 200:
                 return _parse_error_message(response.body)
             info = msgspec.json.decode(response.body, type=SwarmInfo)
@@ -81,12 +82,12 @@ class SwarmView:
         return msgspec.structs.replace(info, Error=info.Error or reason)
 
     async def _fetch_not_ready_reason(self) -> str:
-        """Return why the manager is not ready; a timeout means that no leader has responded."""
+        """Return why the manager is not ready, assuming that it knows a leader."""
         try:
             async with asyncio.timeout(_LEADER_TIMEOUT_S):
                 response = await fetch(self.manager, ManagerRequest(b"GET", b"/health/ready"))
         except TimeoutError:
-            return f"{NoLeader().message} If they are, the leader may be slow: see `skep status`."
+            return SLOW_LEADER_MESSAGE
         return "" if response.status == 200 else _parse_error_message(response.body)
 
 

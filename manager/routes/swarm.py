@@ -14,7 +14,7 @@ from manager.cluster.swarm.leave import leave
 from manager.cluster.swarm.unlock_key import reveal_unlock_key
 from manager.cluster.swarm.update import RotationFlags, update_swarm
 from manager.routes.arguments import Query, body
-from manager.routes.envs import Cluster, LocalApi
+from manager.routes.envs import Cluster, LocalApi, Manager
 from manager.routes.object_version import parse_object_version
 
 router = APIRouter()
@@ -54,9 +54,10 @@ async def post_leave(env: Cluster, call_api: LocalApi, query: Query) -> EmptyRes
 
 
 @router.get("/info")
-async def get_info(env: Cluster) -> JsonResponse:
+async def get_info(env: Cluster, manager: Manager) -> JsonResponse:
     """Return the manager's part of the swarm section of `docker info`."""
-    return JsonResponse(await describe_swarm(env))
+    has_leader = manager.leadership.leader_address is not None
+    return JsonResponse(await describe_swarm(env, has_leader=has_leader))
 
 
 @router.post("/swarm/unlock")

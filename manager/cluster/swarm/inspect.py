@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
+from api.swarm_errors import NoLeader
 from api.types.swarm import ClusterInfo, JoinTokens, PeerNode, Swarm, SwarmInfo
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
@@ -28,7 +29,7 @@ async def inspect_swarm(env: ClusterEnv) -> Swarm:
     return env.redactor.hide(replace(swarm, JoinTokens=tokens), "cluster", "")
 
 
-async def describe_swarm(env: ClusterEnv) -> SwarmInfo:
+async def describe_swarm(env: ClusterEnv, *, has_leader: bool = True) -> SwarmInfo:
     """Return the manager's part of `docker info` from local state, so it works without a leader.
 
     The agent adds its own address and state.
@@ -40,6 +41,7 @@ async def describe_swarm(env: ClusterEnv) -> SwarmInfo:
         NodeID=env.node_id,
         ControlAvailable=True,
         LocalNodeState="active",
+        Error="" if has_leader else NoLeader().message,
         RemoteManagers=[
             PeerNode(NodeID=node.id, Addr=node.manager.address)
             for node in managers

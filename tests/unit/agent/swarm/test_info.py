@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from agent.swarm.info import SwarmView
+import asyncio
+from contextlib import asynccontextmanager
+
+import pytest
+
+from agent.swarm.info import SLOW_LEADER_MESSAGE, SwarmView
 from agent.swarm.init import init
 from api.types.swarm import SwarmInfo, SwarmInitRequest
 from tests.fakes.manager_api import FakeManagerResponse
@@ -51,3 +56,22 @@ async def test_info_shows_why_manager_is_not_ready(harness: SwarmHarness) -> Non
     info = await SwarmView(harness.membership, harness.manager).info()
 
     assert (3, "no leader") == (info.Nodes, info.Error)
+
+
+@pytest.mark.parametrize(
+    ("body", "error"), [(b"{}", SLOW_LEADER_MESSAGE), (b'{"Error":"no leader"}', "no leader")]
+)
+async def test_info_tells_a_slow_leader_from_a_missing_one(
+    harness: SwarmHarness, monkeypatch: pytest.MonkeyPatch, body: bytes, error: str
+) -> None:
+    @asynccontextmanager
+    async def send(request):
+        if request.target == b"/health/ready":
+            await asyncio.Event().wait()
+        yield FakeManagerResponse(200, body)
+
+    await init(harness.env, SwarmInitRequest())
+    monkeypatch.setattr(harness.manager, "send", send)
+    monkeypatch.setattr("agent.swarm.info._LEADER_TIMEOUT_S", 0)
+
+    assert (await SwarmView(harness.membership, harness.manager).info()).Error == error

@@ -16,3 +16,9 @@ async def test_two_managers_cause_a_warning(managers: int, warnings: object) -> 
     """Two managers tolerate no failure, and double the number of machines that can fail."""
     async with small_cluster(managers=managers) as cluster:
         assert warnings == (await describe_swarm(cluster.env)).Warnings
+
+
+async def test_missing_leader_is_an_error() -> None:
+    async with small_cluster() as cluster:
+        assert (await describe_swarm(cluster.env)).Error == ""
+        assert "not have a leader" in (await describe_swarm(cluster.env, has_leader=False)).Error
