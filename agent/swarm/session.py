@@ -44,7 +44,9 @@ _MAX_REDIRECTS = 3
 _JITTER = 0.2
 _HEARTBEAT_TIMEOUT_S = 120.0
 # While a call is unanswered, the agent asks other managers for the leader at these intervals.
-_LEADER_CHECK_BACKOFF = Backoff(initial_s=2.0, max_s=8.0, jitter=0)
+# Each check costs a handshake, so a registration first has time to connect and to pass its queue.
+_HEARTBEAT_CHECK_BACKOFF = Backoff(initial_s=2.0, max_s=8.0, jitter=0)
+_REGISTRATION_CHECK_BACKOFF = Backoff(initial_s=8.0, max_s=30.0, jitter=0)
 _LEADER_CHECK_TIMEOUT_S = 10.0
 _DESCRIPTION_CHECK_INTERVAL_S = 20.0
 # A manager that accepts no connection fails much sooner, by the channel's own timeout.
@@ -213,7 +215,7 @@ class ManagerSession:
             try:
                 first_message = await wait_first(
                     _read_first(messages, _REGISTRATION_TIMEOUT_S),
-                    self._wait_for_other_leader(address),
+                    self._wait_for_other_leader(address, _REGISTRATION_CHECK_BACKOFF),
                 )
             except Overloaded as error:
                 log.info("session.postponed", again_in_s=error.retry_after_s)
@@ -244,19 +246,19 @@ class ManagerSession:
             await self._env.clock.sleep(delay_s)
             outcome: float | LeaderRedirect = await wait_first(
                 self._env.send_heartbeat(dispatcher, message.session_id, _HEARTBEAT_TIMEOUT_S),
-                self._wait_for_other_leader(address),
+                self._wait_for_other_leader(address, _HEARTBEAT_CHECK_BACKOFF),
             )
             if isinstance(outcome, LeaderRedirect):
                 return outcome
             period_s = outcome
 
-    async def _wait_for_other_leader(self, address: str) -> LeaderRedirect:
+    async def _wait_for_other_leader(self, address: str, backoff: Backoff) -> LeaderRedirect:
         """Ask the other managers in turn, until one knows of a leader at another address."""
         checks = 0
         while True:
             checks += 1
             spread_s = self._reconnect_window_s * self._env.random()
-            await self._env.clock.sleep(_LEADER_CHECK_BACKOFF.delay_s(checks, 0) + spread_s)
+            await self._env.clock.sleep(backoff.delay_s(checks, 0) + spread_s)
             others = [other for other in self.peers.addresses if other != address]
             if others:
                 leader = await self._ask_for_leader(others[int(self._env.random() * len(others))])

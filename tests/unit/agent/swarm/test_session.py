@@ -280,7 +280,7 @@ async def test_frozen_leader_is_left_for_the_new_one(harness: SessionHarness) ->
 async def test_registration_with_a_slow_leader_is_awaited(harness: SessionHarness) -> None:
     for _ in range(5):
         harness.managers[TWO].messages.put_nowait(LeaderRedirect("m1", ONE))
-        await _advance(harness, 8)
+        await _advance(harness, 30)
 
     await harness.registered()
     assert [request.is_probe for request in harness.managers[TWO].registrations] == [True] * 5
@@ -292,7 +292,7 @@ async def test_registration_with_a_frozen_leader_moves_to_the_new_one(
 ) -> None:
     harness.managers[TWO].messages.put_nowait(session_message("probe", managers=BOTH))
 
-    await _advance(harness, 2)
+    await _advance(harness, 8)
 
     await harness.registered(2, at=TWO)
     assert harness.losses == []
