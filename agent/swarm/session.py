@@ -44,13 +44,12 @@ _MAX_REDIRECTS = 3
 _JITTER = 0.2
 _HEARTBEAT_TIMEOUT_S = 120.0
 # While a call is unanswered, the agent asks other managers for the leader at these intervals.
-# Each check costs a handshake, so a registration first has time to connect and to pass its queue.
-_HEARTBEAT_CHECK_BACKOFF = Backoff(initial_s=2.0, max_s=8.0, jitter=0)
-_REGISTRATION_CHECK_BACKOFF = Backoff(initial_s=8.0, max_s=30.0, jitter=0)
+_LEADER_CHECK_BACKOFF = Backoff(initial_s=2.0, max_s=8.0, jitter=0)
 _LEADER_CHECK_TIMEOUT_S = 10.0
 _DESCRIPTION_CHECK_INTERVAL_S = 20.0
 # A manager that accepts no connection fails much sooner, by the channel's own timeout.
 _REGISTRATION_TIMEOUT_S = 60.0
+_BUSY_REGISTRATION_S = 4.0  # the time to connect to a busy leader, and to pass its queue
 _PAUSE_TIMEOUT_S = 1.0
 
 _Messages = AsyncIterator[SessionMessage | LeaderRedirect]
@@ -182,9 +181,11 @@ class ManagerSession:
         self, dispatcher: DispatcherClient, address: str, credentials: Credentials
     ) -> LeaderRedirect | None:
         request = await self._env.build_request(self._session_id)
+        started_s = self._env.clock.now_s()
         first_message, messages = await self._register(dispatcher, address, request)
         if isinstance(first_message, LeaderRedirect):
             return first_message
+        response_s = self._env.clock.now_s() - started_s
         self._failures = 0
         self._session_id = first_message.session_id
         self.peers = self.peers.observe(address, succeeded=True)
@@ -194,7 +195,7 @@ class ManagerSession:
         try:
             return await wait_first(
                 self._receive_messages(messages),
-                self._heartbeat_loop(dispatcher, address, first_message),
+                self._heartbeat_loop(dispatcher, address, first_message, response_s),
                 self._wait_for_new_description(request),
                 self._wait_for_reloaded_description(request),
                 self._env.credentials_changed(credentials),
@@ -215,7 +216,7 @@ class ManagerSession:
             try:
                 first_message = await wait_first(
                     _read_first(messages, _REGISTRATION_TIMEOUT_S),
-                    self._wait_for_other_leader(address, _REGISTRATION_CHECK_BACKOFF),
+                    self._wait_for_other_leader(address, _BUSY_REGISTRATION_S),
                 )
             except Overloaded as error:
                 log.info("session.postponed", again_in_s=error.retry_after_s)
@@ -236,29 +237,39 @@ class ManagerSession:
         await self._env.on_message(message)
 
     async def _heartbeat_loop(
-        self, dispatcher: DispatcherClient, address: str, message: SessionMessage
+        self, dispatcher: DispatcherClient, address: str, message: SessionMessage, response_s: float
     ) -> LeaderRedirect:
-        """Send heartbeats; return if one is late because the cluster has another leader."""
+        """Send heartbeats; return if one is late because the cluster has another leader.
+
+        response_s:  how long the leader took for its last response.
+        """
         period_s = message.heartbeat_s
         while True:
             delay_s = period_s * (1 - _JITTER * self._env.random())
             self._env.before_heartbeat(delay_s)
             await self._env.clock.sleep(delay_s)
+            sent_s = self._env.clock.now_s()
             outcome: float | LeaderRedirect = await wait_first(
                 self._env.send_heartbeat(dispatcher, message.session_id, _HEARTBEAT_TIMEOUT_S),
-                self._wait_for_other_leader(address, _HEARTBEAT_CHECK_BACKOFF),
+                self._wait_for_other_leader(address, response_s),
             )
             if isinstance(outcome, LeaderRedirect):
                 return outcome
-            period_s = outcome
+            period_s, response_s = outcome, self._env.clock.now_s() - sent_s
 
-    async def _wait_for_other_leader(self, address: str, backoff: Backoff) -> LeaderRedirect:
-        """Ask the other managers in turn, until one knows of a leader at another address."""
+    async def _wait_for_other_leader(self, address: str, expected_s: float) -> LeaderRedirect:
+        """Ask the other managers in turn, until one knows of a leader at another address.
+
+        expected_s:  how long the call may take. Each check costs a handshake, so a leader that is
+                     known to be slow gets twice that time.
+        """
+        min_delay_s = min(2 * expected_s, _LEADER_CHECK_BACKOFF.max_s)
         checks = 0
         while True:
             checks += 1
             spread_s = self._reconnect_window_s * self._env.random()
-            await self._env.clock.sleep(backoff.delay_s(checks, 0) + spread_s)
+            delay_s = max(_LEADER_CHECK_BACKOFF.delay_s(checks, 0), min_delay_s)
+            await self._env.clock.sleep(delay_s + spread_s)
             others = [other for other in self.peers.addresses if other != address]
             if others:
                 leader = await self._ask_for_leader(others[int(self._env.random() * len(others))])

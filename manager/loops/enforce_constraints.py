@@ -22,6 +22,7 @@ from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import isolate
 from manager.loops.orchestrate import is_equivalent_for_tasks
+from manager.overload.core.cluster_size import get_return_time_s
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from process.time_slice import TimeSlice
@@ -49,9 +50,10 @@ class ConstraintEnforcerLoop:
 
     def resync(self, view: View) -> None:
         """Enqueue all nodes, most recently changed first. A large cluster is checked slowly."""
-        tasks, now_s, paced_count = view.tasks, self._clock.now_s(), -_UNPACED_TASKS
+        tasks, paced_count = view.tasks, -_UNPACED_TASKS
+        start_s = self._clock.now_s() + get_return_time_s(len(view.nodes))
         for node in sorted(view.nodes.scan(), key=lambda node: (-node.meta.updated_ns, node.id)):
-            self._queue.add(node.id, now_s + paced_count / _TASKS_PER_S if paced_count > 0 else 0)
+            self._queue.add(node.id, start_s + paced_count / _TASKS_PER_S if paced_count > 0 else 0)
             paced_count += tasks.count(node=node.id)
 
     def on_event(self, event: StoreEvent) -> None:

@@ -26,14 +26,13 @@ from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
 from manager.loops.service_views import get_history_limit, get_service, list_slot_tasks
-from manager.overload.core.cluster_size import get_reconnect_window_s
+from manager.overload.core.cluster_size import get_return_time_s
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from process.time_slice import TimeSlice
 
 # Deletion is not urgent, so terminated tasks are batched for this long.
 _DELAY_S = 0.1
-_RESYNC_DELAY_WINDOWS = 3
 _CHUNK_SIZE = 100
 
 
@@ -56,7 +55,7 @@ class ReapLoop:
 
     def resync(self, view: View) -> None:
         """Enqueue all services that have tasks. In a large cluster, the agents return first."""
-        delay_s = get_reconnect_window_s(len(view.nodes)) * _RESYNC_DELAY_WINDOWS
+        delay_s = get_return_time_s(len(view.nodes))
         self._history_limit = get_history_limit(view)
         for service_id in view.list_keys(TASKS, "service"):
             self._unsearched_ids.add(service_id)

@@ -9,6 +9,7 @@ from typing import Final
 
 _HEARTBEATS_PER_S: Final = 500
 _REGISTRATIONS_PER_S: Final = 400
+_RETURN_WINDOWS: Final = 3
 _MIN_LARGE_NODE_COUNT: Final = 128
 
 
@@ -20,6 +21,11 @@ def get_min_heartbeat_period_s(node_count: int) -> float:
 def get_reconnect_window_s(node_count: int) -> float:
     """Return the time over which agents spread their return after they have lost a session."""
     return _round_size(node_count) / _REGISTRATIONS_PER_S
+
+
+def get_return_time_s(node_count: int) -> float:
+    """Return how long a new leader postpones work that is less urgent than the agents' return."""
+    return get_reconnect_window_s(node_count) * _RETURN_WINDOWS
 
 
 def _round_size(node_count: int) -> int:

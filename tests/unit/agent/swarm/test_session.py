@@ -287,6 +287,21 @@ async def test_registration_with_a_slow_leader_is_awaited(harness: SessionHarnes
     assert harness.losses == []
 
 
+async def test_leader_that_was_slow_has_longer_until_the_first_check(
+    harness: SessionHarness,
+) -> None:
+    await _advance(harness, 3)
+    await harness.registered()
+    harness.managers[ONE].answers_heartbeats = False
+
+    await _advance(harness, 5)
+    await _advance(harness, 5.9)
+    assert harness.dispatchers.tried == [ONE]
+    await _advance(harness, 0.2)
+
+    assert harness.dispatchers.tried == [ONE, TWO]
+
+
 async def test_registration_with_a_frozen_leader_moves_to_the_new_one(
     harness: SessionHarness,
 ) -> None:
