@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -11,17 +12,24 @@ from transport.core.messages import MESSAGE_LIMIT_BYTES
 if TYPE_CHECKING:
     import grpc.aio
 
-# Longer than the default heartbeat period, so that a working session needs no pings.
-PING_INTERVAL_S = 6
+SESSION_PING_INTERVAL_S = 60
+"""Longer than a large cluster's heartbeat period: heartbeats find a dead host as pings do."""
 # A manager needs seconds for the handshakes of a thousand nodes, and an aborted one is wasted work.
 CONNECT_TIMEOUT_S = 5
 
+_SESSION_OPTIONS = (
+    ("grpc.keepalive_time_ms", SESSION_PING_INTERVAL_S * 1000),
+    # To adapt its window, grpcio follows each message with a ping, which doubles the cost of a
+    # heartbeat for the leader. A session has a fixed window instead.
+    ("grpc.http2.bdp_probe", 0),
+    ("grpc.http2.lookahead_bytes", 1 << 20),
+)
 _CLIENT_OPTIONS = (
     ("grpc.max_send_message_length", MESSAGE_LIMIT_BYTES),
     ("grpc.max_receive_message_length", MESSAGE_LIMIT_BYTES),
     ("grpc.keepalive_permit_without_calls", 1),
+    ("grpc.keepalive_time_ms", 6_000),
     ("grpc.http2.max_pings_without_data", 0),
-    ("grpc.keepalive_time_ms", PING_INTERVAL_S * 1000),
     # gRPC uses this as TCP_USER_TIMEOUT, which finds a dead host: its kernel acknowledges nothing.
     ("grpc.keepalive_timeout_ms", 2_000),
     # A manager answers pings on its event loop, and is late when it is busy.
@@ -47,7 +55,9 @@ class Credentials:
     key: bytes = field(repr=False)
 
 
-def open_channel(address: str, credentials: Credentials) -> grpc.aio.Channel:
+def open_channel(
+    address: str, credentials: Credentials, overrides: Iterable[tuple[str, int]] = ()
+) -> grpc.aio.Channel:
     """Return a channel to the manager at host:port; close it after use.
 
     The peer must be a manager of this cluster: its certificate must chain to a trusted root and
@@ -58,4 +68,10 @@ def open_channel(address: str, credentials: Credentials) -> grpc.aio.Channel:
     channel_credentials = grpc.ssl_channel_credentials(
         credentials.roots, credentials.key, credentials.chain
     )
-    return grpc.aio.secure_channel(address, channel_credentials, options=_CLIENT_OPTIONS)
+    options = list(dict((*_CLIENT_OPTIONS, *overrides)).items())
+    return grpc.aio.secure_channel(address, channel_credentials, options=options)
+
+
+def open_session_channel(address: str, credentials: Credentials) -> grpc.aio.Channel:
+    """Return a channel for a session with the dispatcher, whose heartbeats replace pings."""
+    return open_channel(address, credentials, _SESSION_OPTIONS)

@@ -44,7 +44,7 @@ from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from api.types.tasks import TaskStatus
 from api.types.usage import UsageReport
-from pki.channels import CONNECT_TIMEOUT_S, Credentials, open_channel
+from pki.channels import CONNECT_TIMEOUT_S, Credentials, open_session_channel
 from pki.handshake_errors import diagnose_handshake
 from protos.connections import to_wire as connections_to_wire
 from protos.errors import translate_rpc_errors
@@ -80,7 +80,7 @@ class GrpcDispatchers:
     """Implements `DispatcherClientFactory`."""
 
     def __init__(
-        self, open_channel: Callable[[str, Credentials], grpc.aio.Channel] = open_channel
+        self, open_channel: Callable[[str, Credentials], grpc.aio.Channel] = open_session_channel
     ) -> None:
         self._open_channel = open_channel
 

@@ -28,7 +28,7 @@ from api.types.resources import ResourceObject
 from api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from api.wire_version import version_plugins
 from pki.certificates import MANAGER_NAME
-from pki.channels import PING_INTERVAL_S, Credentials, open_channel
+from pki.channels import SESSION_PING_INTERVAL_S, Credentials, open_session_channel
 from pki.ssl_context import load_credentials
 from pki.tls_info import tls_info
 from process.clock import SystemClock
@@ -122,9 +122,9 @@ class SimulatedAgent:
 
     def _open_channel(self, address: str, credentials: Credentials) -> Any:
         self._newest_channel: Any = (
-            open_channel(address, credentials)
+            open_session_channel(address, credentials)
             if self._shared.uses_grpcio
-            else Channel(address, self._tls_context, MANAGER_NAME, PING_INTERVAL_S)
+            else Channel(address, self._tls_context, MANAGER_NAME, SESSION_PING_INTERVAL_S)
         )
         return self._newest_channel
 

@@ -22,7 +22,7 @@ from api.errors import (
     Unavailable,
     Unsupported,
 )
-from pki.channels import open_channel
+from pki.channels import open_channel, open_session_channel
 from pki.manager_channel import open_manager_channel
 from protos.errors import translate_rpc_errors
 from tests.fakes.small_cluster import until
@@ -33,6 +33,8 @@ from tests.rpc.servers import (
     serve_on_loopback,
 )
 from transport.channel import NotConnected
+from transport.core import frames
+from transport.core.http2 import Http2Connection
 from transport.core.messages import MESSAGE_LIMIT_BYTES
 from transport.methods import RpcMethod
 from transport.server import RpcServer, ServerCall
@@ -285,3 +287,26 @@ async def test_closed_connection_is_freed_without_the_garbage_collector(service)
             await until(lambda: tls_socket() is None)
         finally:
             gc.enable()
+
+
+async def test_session_channel_sends_no_pings_and_large_messages_pass_an_unread_stream(
+    service, monkeypatch
+):
+    sent, send_frame = set(), Http2Connection._send_frame
+
+    def record(http2, kind, flags, *rest):
+        sent.add((kind, flags))
+        send_frame(http2, kind, flags, *rest)
+
+    monkeypatch.setattr(Http2Connection, "_send_frame", record)
+    async with (
+        serve_on_loopback(build_server(service)) as address,
+        open_session_channel(address, CREDENTIALS) as channel,
+    ):
+        flood = call(channel, "flood", b"")
+        await flood.read()
+        for data in (b"x", MEGABYTE * 3, b"y"):
+            assert await call(channel, "echo", data, timeout=30) == data
+        flood.cancel()
+
+    assert (frames.PING, frames.ACK) not in sent
