@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator, Iterable
 from itertools import islice
 from typing import TypeVar
 
+from process.time_slice import wait_for_turn
+
 T = TypeVar("T")
 
 # A few milliseconds of work.
@@ -18,4 +20,4 @@ async def iter_batches(items: Iterable[T], size: int = _BATCH_SIZE) -> AsyncIter
     iterator = iter(items)
     while batch := list(islice(iterator, size)):
         yield batch
-        await asyncio.sleep(0)
+        await (wait_for_turn() if len(batch) == size else asyncio.sleep(0))

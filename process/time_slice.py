@@ -1,12 +1,23 @@
-"""Split long work into time slices, between which the event loop serves heartbeats and Raft."""
+"""Split long work into time slices, between which the event loop serves heartbeats and Raft.
+
+A client's write needs about twenty iterations of the event loop. If each of them ran a slice of
+every busy task, the write would wait for a hundred slices. So the tasks take turns, and a few
+iterations pass between two slices.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import time
+from collections import deque
 from collections.abc import Callable
+from functools import lru_cache
 
 _LENGTH_S = 0.01
+# The iterations between two slices. They take microseconds if they are empty.
+_GAP_ITERATIONS = 8
+# If the iterations are long, a task takes its slice out of turn, or requests would starve it.
+_MAX_WAIT_S = 0.03
 
 
 class TimeSlice:
@@ -27,7 +38,32 @@ class TimeSlice:
         return self._now_s() >= self._end_s
 
     async def yield_if_over(self) -> None:
-        """If the slice is over, let the event loop run once, and start the next slice."""
+        """If the slice is over, wait for the caller's turn, and start the next slice."""
         if self.is_over():
+            await wait_for_turn()
+            self.restart()
+
+    def restart(self) -> None:
+        """Start the next slice."""
+        self._end_s = self._now_s() + self._length_s
+
+
+async def wait_for_turn() -> None:
+    """Wait until earlier callers have had their slices, and the event loop has served the rest."""
+    tickets, ticket = _get_tickets(asyncio.get_running_loop()), object()
+    wait, remaining_count = TimeSlice(_MAX_WAIT_S), _GAP_ITERATIONS
+    tickets.append(ticket)
+    try:
+        while remaining_count:
             await asyncio.sleep(0)
-            self._end_s = self._now_s() + self._length_s
+            if wait.is_over():
+                return
+            if tickets[0] is ticket:
+                remaining_count -= 1
+    finally:
+        tickets.remove(ticket)
+
+
+@lru_cache(maxsize=1)
+def _get_tickets(_loop: asyncio.AbstractEventLoop) -> deque[object]:
+    return deque()

@@ -15,6 +15,7 @@ from manager.consensus.member_table import MemberTable, encode_member_table
 from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.messages import EntryId, SnapshotMeta
 from manager.ports.raft_storage import RaftStorage, StoredSnapshot
+from process.time_slice import wait_for_turn
 
 log = structlog.get_logger(__name__)
 
@@ -98,7 +99,7 @@ class SnapshotManager:
         # Not in a thread: the event loop would wait for the GIL after each of its system calls.
         for chunk in chunks:
             if not chunk:
-                await asyncio.sleep(0)
+                await wait_for_turn()
                 continue
             await self._storage.write_chunk(handle, count, chunk)
             count += 1

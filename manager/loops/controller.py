@@ -18,11 +18,14 @@ from manager.core.store.watch import WatchFilter
 from manager.store.replicated_store import ReplicatedStore, StoreWatch
 from process.clock import Clock
 from process.tasks import wait_first
-from process.time_slice import TimeSlice
+from process.time_slice import TimeSlice, wait_for_turn
 
 log = structlog.get_logger(__name__)
 
 NEVER = float("inf")
+# Events pile up while a controller waits for its commit. A resync of a large cluster takes minutes,
+# so the limit is far above the changes that can overtake one commit.
+_MAX_PENDING_EVENTS = 250_000
 
 
 class Controller(Protocol):
@@ -55,22 +58,32 @@ async def run_controller(
     """
     while True:
         try:
-            with store.watch(*filters) as changes:
+            with store.watch(*filters, limit=_MAX_PENDING_EVENTS) as changes:
                 controller.resync(store.view())
                 while True:
+                    time_slice = TimeSlice(now_s=clock.now_s)
                     delay_s = await controller.reconcile()
                     if delay_s > 0:
                         for event in await _wait_for_events(changes, clock, delay_s):
                             controller.on_event(event)
+                    elif time_slice.is_over():
+                        await wait_for_turn()
                     else:
                         await asyncio.sleep(0)
-                    time_slice = TimeSlice(now_s=clock.now_s)
-                    for events in iter(changes.poll, []):
-                        for event in events:
-                            controller.on_event(event)
-                        await time_slice.yield_if_over()
+                    await _pass_events(controller, changes, clock)
         except LaggedBehind as error:
             log.warning("loop.lagged", loop=type(controller).__name__, reason=error.message)
+
+
+async def _pass_events(controller: Controller, changes: StoreWatch, clock: Clock) -> None:
+    """Pass all unread events. This waits for no turn, since it must keep up with the writes."""
+    time_slice = TimeSlice(now_s=clock.now_s)
+    for events in iter(changes.poll, []):
+        for event in events:
+            controller.on_event(event)
+        if time_slice.is_over():
+            await asyncio.sleep(0)
+            time_slice.restart()
 
 
 async def _wait_for_events(changes: StoreWatch, clock: Clock, delay_s: float) -> list[StoreEvent]:

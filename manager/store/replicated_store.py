@@ -38,6 +38,7 @@ from process.time_slice import TimeSlice
 R = TypeVar("R")
 
 _MAX_VOID_INDEXES: Final = 64
+_MAX_LONG_FILL_S: Final = 0.1
 
 
 class ReplicatedStore:
@@ -68,6 +69,7 @@ class ReplicatedStore:
         """Takes a command's number of changes; returns a context in which it is applied."""
         self._in_flight_entry: EntryBuilder | None = None
         self._in_flight_batches: list[ChangeBatch] = []
+        self._last_commit_s = 0.0
 
     def now_ns(self) -> int:
         """Return the wall-clock time for changes, never earlier than a previous timestamp."""
@@ -171,11 +173,12 @@ class ReplicatedStore:
         """Build an entry from the waiting changes, propose it, and report the outcome."""
         base = self._state
         builder = EntryBuilder(base, self.now_ns(), self._limits, self._reader)
-        self._in_flight_batches = batches = self._queue.fill_entry(
-            builder, TimeSlice(self._limits.max_fill_s)
-        )
+        # If commits are slow, small entries would lower the throughput and shorten no wait.
+        fill_s = max(self._limits.max_fill_s, min(self._last_commit_s / 3, _MAX_LONG_FILL_S))
+        self._in_flight_batches = batches = self._queue.fill_entry(builder, TimeSlice(fill_s))
         if not batches:
             return
+        started_s = time.monotonic()
         try:
             took_effect = await self._propose_entry(proposer, builder, base)
         except SkepError as error:
@@ -186,6 +189,7 @@ class ReplicatedStore:
             for batch in batches:
                 batch.fail(OutcomeUnknown())
             raise
+        self._last_commit_s = time.monotonic() - started_s
         for batch in batches:
             if took_effect:
                 batch.mark_committed()
