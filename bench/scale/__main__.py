@@ -16,7 +16,7 @@ from bench.store import Report
 # Agents and tasks.
 CURVE = ((500, 25_000), (2_000, 100_000), (5_000, 250_000), (10_000, 1_000_000))
 _MIN_TIMEOUT_S = 120.0
-_TIMEOUT_PER_TASK_S = 0.001
+_TIMEOUT_PER_TASK_S = 0.003
 
 
 def measure(report: Report, options: argparse.Namespace, agents: int, tasks: int) -> None:

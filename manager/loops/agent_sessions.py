@@ -176,7 +176,10 @@ class AgentSessions:
 
     def record_usage(self, node_id: str, report: UsageReport | None) -> None:
         """Store the samples that came with a node's heartbeat."""
-        self.stats.record(self._store.view(), node_id, report, self._clock.now_s())
+        now_s = self._clock.now_s()
+        if self.load.meter.is_overloaded:
+            self.stats.slow_down(now_s)
+        self.stats.record(self._store.view(), node_id, report, now_s)
 
     def mark_disconnected(self, node_id: str, session_id: str) -> None:
         """Record that a session's connection broke; the agent must reconnect within a grace period.

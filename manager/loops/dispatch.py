@@ -71,7 +71,10 @@ class DispatchLoop:
 
     async def reconcile(self) -> float:
         """Wake the streams of the next nodes that have pending changes."""
-        node_ids, delay_s = self._queue.take(self._clock.now_s())
+        now_s, sessions = self._clock.now_s(), self._sessions
+        if self._queue.has_large_deploy:
+            sessions.stats.slow_down(now_s)
+        node_ids, delay_s = self._queue.take(now_s, sessions.load.task_reports.wait_s)
         for node_id in node_ids:
             self._outboxes[node_id].wake()
         return delay_s

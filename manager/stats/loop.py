@@ -42,8 +42,9 @@ class StatsLoop:
         view, now_s = self._store.view(), self._clock.now_s()
         async for services in iter_batches(view.services):
             for service in services:
-                tasks = await sum_tasks(self._stats, view.tasks.by(service=service.id), now_s)
-                if (usage := tasks.usage) is not None:
+                tasks = map(view.tasks.require, view.tasks.list_ids(service=service.id))
+                total = await sum_tasks(self._stats, tasks, now_s)
+                if (usage := total.usage) is not None:
                     self._stats.services.add(
                         service.id, UsageSample(usage, self._interval_s), now_s
                     )

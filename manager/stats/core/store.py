@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import Enum, auto
+from math import inf
 from typing import Final
 from zlib import crc32
 
@@ -16,6 +17,7 @@ TASK_STEP_S: Final = 300
 
 MAX_SAMPLES_PER_S: Final = 10_000
 """The rate of samples that the leader asks for; each costs it some microseconds."""
+_BUSY_PERIOD_FACTOR = 4
 
 # A sample is current for three periods of heartbeats or of samples, and at least this long.
 _MIN_MAX_AGE_S = 15.0
@@ -49,6 +51,7 @@ class StatsStore:
         self.problems: dict[str, ReportProblem] = {}
         self.sample_period_s = 0.0
         self._get_period_s = get_period_s
+        self._busy_at_s = -inf
 
     @property
     def max_age_s(self) -> float:
@@ -66,6 +69,10 @@ class StatsStore:
         """Return a node's time between samples. It varies, so that nodes do not report together."""
         return self.sample_period_s * (0.75 + crc32(node_id.encode()) / 2**33)
 
+    def slow_down(self, now_s: float) -> None:
+        """Ask for fewer samples, because the leader has more important work."""
+        self._busy_at_s = now_s
+
     def record(self, view: View, node_id: str, report: UsageReport | None, now_s: float) -> None:
         """Store the report in a node's heartbeat; None means that the heartbeat had none.
 
@@ -73,7 +80,10 @@ class StatsStore:
         are skipped: the node may not know yet that a task was removed.
         """
         tasks = view.tasks
-        self.sample_period_s = len(tasks) / MAX_SAMPLES_PER_S
+        period_s = len(tasks) / MAX_SAMPLES_PER_S
+        # The period returns gradually, or the latest samples would suddenly count as too old.
+        busy_period_s = _BUSY_PERIOD_FACTOR * period_s - (now_s - self._busy_at_s)
+        self.sample_period_s = max(period_s, busy_period_s)
         if report is None or not _is_valid_report(report):
             problem = ReportProblem.UNSUPPORTED if report is None else ReportProblem.MALFORMED
             self.problems[node_id] = problem

@@ -67,3 +67,17 @@ async def test_many_tasks_lengthen_the_period_and_the_age_of_samples(
     assert len(periods_s) == 10
     assert all(75 <= period_s <= 125 for period_s in periods_s)
     assert harness.stats.max_age_s == pytest.approx(300)
+
+
+async def test_busy_leader_asks_for_fewer_samples_and_returns_gradually(
+    harness: StatsHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    view, stats, periods_s = harness.cluster.store.view(), StatsStore(0), []
+    monkeypatch.setattr("manager.stats.core.store.MAX_SAMPLES_PER_S", len(view.tasks) / 100)
+
+    stats.slow_down(1000)
+    for now_s in (1000, 1100, 2000):
+        stats.record(view, "w1", UsageReport(), now_s)
+        periods_s.append(stats.sample_period_s)
+
+    assert periods_s == pytest.approx([400, 300, 100])
