@@ -38,7 +38,7 @@ from process.time_slice import TimeSlice
 R = TypeVar("R")
 
 _MAX_VOID_INDEXES: Final = 64
-_MAX_LONG_FILL_S: Final = 0.1
+_MAX_FILL_FACTOR: Final = 10
 
 
 class ReplicatedStore:
@@ -174,7 +174,8 @@ class ReplicatedStore:
         base = self._state
         builder = EntryBuilder(base, self.now_ns(), self._limits, self._reader)
         # If commits are slow, small entries would lower the throughput and shorten no wait.
-        fill_s = max(self._limits.max_fill_s, min(self._last_commit_s / 3, _MAX_LONG_FILL_S))
+        usual_s = self._limits.max_fill_s
+        fill_s = min(max(usual_s, self._last_commit_s / 3), usual_s * _MAX_FILL_FACTOR)
         self._in_flight_batches = batches = self._queue.fill_entry(builder, TimeSlice(fill_s))
         if not batches:
             return
