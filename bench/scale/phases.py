@@ -79,9 +79,9 @@ class Run:
         self._check_tasks(before.tasks_started)
 
     def _idle(self) -> None:
-        with self._probe("when idle"):
+        with self._probe("afterwards"):
             time.sleep(_IDLE_S)
-        with self._measure_cpu("when idle", _IDLE_S / 100, "% of core"):
+        with self._measure_cpu("afterwards", _IDLE_S / 100, "% of core"):
             time.sleep(_IDLE_S)
 
     def _check_tasks(self, tasks: int) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import atexit
+import sys
 import threading
 import time
 import weakref
@@ -22,7 +23,6 @@ from client.connection.stream import DaemonStream, suggest_tls_setting
 from client.connection.token import build_token_headers
 from client.connection.transport import RelayNotFound
 from client.core.endpoint import Endpoint
-from client.output.terminal import print_warning
 
 T = TypeVar("T")
 
@@ -164,7 +164,7 @@ class ApiClient:
             if delay_s is None or time.monotonic() + delay_s > deadline_s:
                 return stream, response
             stream.close()
-            print_warning(f"the manager is overloaded: trying again in {delay_s} s")
+            sys.stderr.write(f"Warning: the manager is overloaded: trying again in {delay_s} s\n")
             time.sleep(delay_s)
 
     def _send(

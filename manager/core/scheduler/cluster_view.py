@@ -117,7 +117,8 @@ class ClusterView:
     def node_tree(self, requirements: Requirements) -> EligibleNodeTree:
         """Return the eligible nodes for these requirements, with their current loads."""
         key = (requirements.placement_key, requirements.preferences)
-        tree, last_seen = self._node_trees.pop(key, None) or (EligibleNodeTree(requirements), 0)
+        cached = self._node_trees.pop(key, None)
+        tree, last_seen = cached or (EligibleNodeTree(requirements), 0)
         for info, change in reversed(self._changes.items()):
             if change <= last_seen:
                 break
