@@ -260,7 +260,10 @@ def iter_escapes(view: View, task: Task) -> Iterator[str]:
     try:
         api_networks = {id_: network_to_api(n) for id_, n in networks.items() if n}
         built = build_task_container(
-            _to_assigned_task(task, view), node, api_networks, ALL_PRIVILEGES
+            _to_assigned_task(task, view.services.get(task.service_id), view),
+            node,
+            api_networks,
+            ALL_PRIVILEGES,
         )
         mounts = plan_mounts(built.request.HostConfig, None, {})
     except SkepError:  # the node rejects the task
