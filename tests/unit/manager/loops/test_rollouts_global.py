@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from api.access.principal import SYSTEM
 from api.cluster_errors import InvalidSpec
 from api.filters import Filters
+from api.paging import WHOLE_LIST
 from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.nodes import NodeState
 from api.types.services import ServiceSpec, UpdateConfig
@@ -369,7 +370,8 @@ async def test_docker_command_sees_no_finished_set_during_the_rollout() -> None:
 
         filters = Filters({"service": [service_id], "_up-to-date": ["true"]})
 
-        assert [*TaskFilters(filters, cluster.store.view()).tasks()] == []
+        page = await TaskFilters(filters, cluster.store.view()).select(WHOLE_LIST, lambda _: True)
+        assert page.items == []
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from api.access.principal import SYSTEM
 from api.cluster_errors import InvalidSpec
 from api.filters import Filters
+from api.paging import WHOLE_LIST
 from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.services import ServiceSpec
 from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, TaskState, TaskStatus
@@ -45,11 +46,11 @@ def update_state(cluster: ServiceCluster, service_id: str) -> str:
     return cluster.service(service_id).update_status.State
 
 
-def count_up_to_date(cluster: ServiceCluster, service_id: str) -> int:
+async def count_up_to_date(cluster: ServiceCluster, service_id: str) -> int:
     """Count running tasks as the docker command does while it waits."""
     filters = Filters({"service": (service_id,), "_up-to-date": ("true",)})
-    tasks = TaskFilters(filters, cluster.store.view()).tasks()
-    return sum(task.status.State is TaskState.RUNNING for task in tasks)
+    page = await TaskFilters(filters, cluster.store.view()).select(WHOLE_LIST, lambda _: True)
+    return sum(task.status.State is TaskState.RUNNING for task in page.items)
 
 
 def new_tasks(cluster: ServiceCluster, service_id: str) -> list[Task]:
@@ -70,12 +71,16 @@ async def test_docker_command_sees_a_full_set_only_when_the_rollout_is_complete(
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, strategy="blue-green", steps="0:pause,100")
         await wait_for_state(cluster, service_id, R.PAUSED)
-        seen = [(update_state(cluster, service_id), count_up_to_date(cluster, service_id))]
+        seen = [(update_state(cluster, service_id), await count_up_to_date(cluster, service_id))]
         await send_command(cluster, service_id, RolloutCommand.PROMOTE)
         await wait_for_state(cluster, service_id, R.BAKING)
-        seen.append((update_state(cluster, service_id), count_up_to_date(cluster, service_id)))
+        seen.append(
+            (update_state(cluster, service_id), await count_up_to_date(cluster, service_id))
+        )
         await send_command(cluster, service_id, RolloutCommand.COMPLETE)
-        seen.append((update_state(cluster, service_id), count_up_to_date(cluster, service_id)))
+        seen.append(
+            (update_state(cluster, service_id), await count_up_to_date(cluster, service_id))
+        )
 
         assert seen == [("updating", 3), ("updating", 3), ("completed", 4)]
 
