@@ -371,7 +371,7 @@ async def test_docker_command_sees_no_finished_set_during_the_rollout() -> None:
         filters = Filters({"service": [service_id], "_up-to-date": ["true"]})
 
         page = await TaskFilters(filters, cluster.store.view()).select(WHOLE_LIST, lambda _: True)
-        assert page.items == []
+        assert [*page.items] == []
 
 
 @pytest.mark.parametrize(
