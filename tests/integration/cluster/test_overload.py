@@ -5,7 +5,7 @@ from __future__ import annotations
 import resource
 import socket
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from http.client import HTTPResponse
 from pathlib import Path
 
@@ -24,11 +24,23 @@ def fill_request_queue(host: Host) -> Iterator[list[socket.socket]]:
     """Keep as many requests in flight as the manager allows, by withholding their bodies."""
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
+    clients = []
     with ExitStack() as stack:
-        clients = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in range(MAX_REQUESTS)]
-        for client in clients:
+
+        def add_request() -> None:
+            client = stack.enter_context(socket.socket(socket.AF_UNIX))
             client.connect(str(host.root / "exec" / "manager.sock"))
             client.sendall(REQUEST_HEAD)
+            clients.append(client)
+
+        def is_full() -> bool:
+            # The probe can overtake a request, which is then refused and leaves a place free.
+            add_request()
+            return send_write(host).status == 503
+
+        for _ in range(MAX_REQUESTS):
+            add_request()
+        wait_until(is_full, "a refusal", 60)
         yield clients
 
 
@@ -49,14 +61,14 @@ def test_daemon_passes_refusals_on_and_stops(start_hosts: Callable[[int], Cluste
     assert manager_pid is not None
 
     with fill_request_queue(host) as clients:
-        wait_until(lambda: send_write(host).status == 503, "a refusal", 60)
         assert 1 <= int(send_write(host).headers["Retry-After"]) <= 30
         assert "is overloaded" in output_or_error(host, "config", "create", "c", "/etc/hosts")
         assert "have a leader" not in host.info()["Error"]
 
         with limit_cpu(manager_pid, 0.02):
             for client in clients:
-                client.sendall(b"{}")
+                with suppress(ConnectionError):  # its request was refused
+                    client.sendall(b"{}")
             host.stop()
 
     assert host.process.returncode == 0
