@@ -13,9 +13,10 @@ import statistics
 import sys
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
+from bench.cases import seconds
 from bench.servers import Reference
 from bench.swarm_measure import HEADER, Metric, Result
 from tests.integration.cluster.docker_host import DockerHost
@@ -58,28 +59,21 @@ def measure_memory_mb(host: Host) -> float:
     return (anonymous_kb + sum(file_kb.values())) / 1024
 
 
-def measure_time_s(operation: Callable[[], object]) -> float:
-    """Return how long an operation takes."""
-    start_s = time.perf_counter()
-    operation()
-    return time.perf_counter() - start_s
-
-
 def run_round(kind: type[Host]) -> Iterator[tuple[Metric, float]]:
     """Take two new hosts through all cases."""
     archive = busybox_archive()
     with hosts_on_a_lan(2, kind) as (first, second):
-        yield START, measure_time_s(first.start)
+        yield START, seconds(first.start)
         yield IDLE, measure_memory_mb(first)
         second.start()
         second.docker("load", stdin=archive)
         second.docker("run", "--rm", "busybox", "true")
         yield AFTER_RUN, measure_memory_mb(second)
 
-        yield INIT, measure_time_s(lambda: init_swarm(first, "--advertise-addr", first.address))
+        yield INIT, seconds(lambda: init_swarm(first, "--advertise-addr", first.address))
         yield EMPTY_SWARM, measure_memory_mb(first)
         join = ("swarm", "join", "--token", join_token(first, "manager"), f"{first.address}:2377")
-        yield JOIN, measure_time_s(lambda: second.docker(*join))
+        yield JOIN, seconds(lambda: second.docker(*join))
 
         first.docker("load", stdin=archive)
         flags = ("--name=web", "--mode=global", "--publish=80", "--no-resolve-image")

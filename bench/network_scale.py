@@ -6,13 +6,12 @@ Run it as `python -m bench.network_scale NODES`. Each phase ends when all nodes 
 from __future__ import annotations
 
 import asyncio
-import resource
+import os
 import sys
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
-from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -27,6 +26,7 @@ from api.types.cluster_networks import (
 from api.types.nodes import NodeDescription
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec, TaskState, TaskStatus
+from bench.scale.managers import read_memory_bytes
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.core.dispatcher.node_status import Registration, mark_ready
 from manager.core.objects.network import Network
@@ -114,12 +114,19 @@ class _Run:
 
     @asynccontextmanager
     async def _phase(self, name: str) -> AsyncIterator[None]:
-        self._sent_bytes, start_s, start_bytes = 0, time.process_time(), _read_resident_bytes()
+        self._sent_bytes, start_s, start_bytes = (
+            0,
+            time.process_time(),
+            read_memory_bytes(os.getpid()),
+        )
         yield
         await asyncio.sleep(0.1)  # for the allocator
         await self._loop.wait_confirmed()
         count, cpu_ms = len(self._node_ids), 1e3 * (time.process_time() - start_s)
-        sent, kept = self._sent_bytes / count, (_read_resident_bytes() - start_bytes) / count
+        sent, kept = (
+            self._sent_bytes / count,
+            (read_memory_bytes(os.getpid()) - start_bytes) / count,
+        )
         print(f"{name:28}{cpu_ms:6.0f} ms CPU; a node's bytes: {sent:.0f} sent, {kept:.0f} kept")
 
 
@@ -137,10 +144,6 @@ def _run_task(tx: Transaction, task_id: str, node_id: str) -> None:
 
 def _stop_task(tx: Transaction, task_id: str) -> None:
     tx.tasks.update(replace(tx.tasks.require(task_id), desired_state=TaskState.SHUTDOWN))
-
-
-def _read_resident_bytes() -> int:
-    return int(Path("/proc/self/statm").read_text().split()[1]) * resource.getpagesize()
 
 
 async def _measure(node_count: int) -> None:

@@ -12,15 +12,14 @@ import argparse
 import os
 import statistics
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import closing
 from dataclasses import dataclass
-from pathlib import Path
 
 from bench.api import Connection
 from bench.load import Client, repeat_get, run_load
+from bench.scale.managers import run_cluster
 from bench.swarm_clients import (
     build_service_spec,
     create_secrets,
@@ -29,8 +28,6 @@ from bench.swarm_clients import (
     update_service,
 )
 from bench.swarms import Swarm, swarms
-from tests.integration.managers.conftest import is_settled
-from tests.integration.managers.joining import join
 from tests.integration.managers.process import ManagerProcess, wait_until
 
 _SECONDS = 3.0
@@ -111,20 +108,6 @@ _THREE_MANAGERS = [
 ]
 
 
-@contextmanager
-def run_managers(number: int) -> Iterator[list[ManagerProcess]]:
-    """Yield a cluster of `number` managers."""
-    with tempfile.TemporaryDirectory(prefix="skep-bench-") as directory, ExitStack() as stack:
-        managers = [ManagerProcess(Path(directory) / f"m{index}") for index in range(number)]
-        for manager in managers:
-            stack.callback(manager.kill)
-        managers[0].init()
-        for manager in managers[1:]:
-            join(manager, managers[0])
-        wait_until(lambda: is_settled(managers[0], number))
-        yield managers
-
-
 def measure_creates(path: str, name: str, min_rate: float | None = None) -> list[Measurement]:
     """Measure creates over 16 connections."""
     result = run_load(path, [create_services() for _ in range(16)], _SECONDS)
@@ -170,14 +153,14 @@ def measure_daemons(
 
 def measure_processes() -> Iterator[Measurement]:
     """Measure managers that run without daemons."""
-    with run_managers(1) as [manager]:
+    with run_cluster(1) as [manager]:
         yield from measure_creates(str(manager.socket), "one manager")
         yield measure_list(str(manager.socket), "one manager")
-    with run_managers(3) as three:
+    with run_cluster(3) as three:
         yield from measure_creates(str(three[0].socket), "3 managers", 1000.0)
         yield measure_list(str(three[1].socket), "3 managers, read from another")
         yield measure_failover(three)
-    with run_managers(5) as five:
+    with run_cluster(5) as five:
         yield measure_failover(five)
 
 

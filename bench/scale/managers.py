@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import resource
 import sys
 import tempfile
 from collections.abc import Iterator, Sequence
@@ -62,7 +63,7 @@ def get_pid(manager: ManagerProcess) -> int:
 
 def read_memory_bytes(pid: int) -> int:
     """Return the resident memory of a process."""
-    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * 4096
+    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * resource.getpagesize()
 
 
 def read_cpu_s(pid: int) -> float:
