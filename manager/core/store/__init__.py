@@ -29,8 +29,8 @@ Invariants:
   and a full collection over a million objects would stop the process for a second. Stored Structs
   have `gc=False`.
 
-Limits: 1.5 MB, about 400 objects and 20 ms of work per entry; 2,000 past events; 50,000 unread
-events per watcher.
+Limits: 1.5 MB, about 400 objects and 10 ms of work per entry (up to 100 ms if commits are slow);
+2,000 past events; 50,000 unread events per watcher, and 250,000 per control loop.
 
 To add a kind of object: see tables.py. To add a field, also deep inside a stored object: give it a
 default, raise `SCHEMA` by one, and add its line to additions.py. Never change a field's stored name
