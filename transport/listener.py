@@ -18,6 +18,7 @@ from typing import Final
 
 import structlog
 
+from process.accept_loop import AcceptLoop
 from process.time_slice import TimeSlice
 from transport.connection import describe_os_error
 from transport.tcp_info import has_unread_input, is_established, measure_input_wait_s
@@ -29,10 +30,8 @@ URGENT_PROTOCOL: Final = "skep-urgent"
 
 HANDSHAKE_TIMEOUT_S: Final = 10.0
 _BACKLOG: Final = 65_535  # the kernel lowers it to net.core.somaxconn
-_ACCEPTS_PER_TURN: Final = 128
 _MAX_STARTED_HANDSHAKES: Final = 2_048  # each holds about 60 KB
 _RESERVED_FILES: Final = 256  # for Raft's log, snapshots and the HTTP API
-_ACCEPT_PAUSE_S: Final = 0.5
 _LOG_INTERVAL_S: Final = 60.0
 _PEEK_BYTES: Final = 4096
 _WILDCARD_HOSTS: Final = ("", "0.0.0.0", "::")  # noqa: S104 - compared, not chosen
@@ -96,7 +95,6 @@ class TlsListener:
         count_connections: Callable[[], int],
         on_wait: Callable[[float], None],
     ) -> None:
-        self._sockets = sockets
         self._get_context = get_context
         self._on_connection = on_connection
         self._count_connections = count_connections
@@ -109,49 +107,35 @@ class TlsListener:
         self._ready: dict[_Handshake, None] = {}
         self._is_turn_scheduled = False
         self._next_log_s = 0.0
-        for listening in sockets:
-            listening.setblocking(False)  # noqa: FBT003 - positional only
-            self._resume_accepting(listening)
+        self._accept_loops = [
+            AcceptLoop(listening, self._on_accepted, self._on_accept_error) for listening in sockets
+        ]
 
     def close(self) -> None:
         """Stop listening, and drop the unfinished handshakes."""
-        for listening in self._sockets:
-            self._loop.remove_reader(listening.fileno())
-            listening.close()
-        self._sockets = []
+        for accept_loop in self._accept_loops:
+            accept_loop.close()
         for handshake in list(self._pending):
             self._drop(handshake)
 
-    def _resume_accepting(self, listening: socket.socket) -> None:
-        if listening in self._sockets:
-            self._loop.add_reader(listening.fileno(), self._accept, listening)
-
-    def _accept(self, listening: socket.socket) -> None:
-        file_limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    def _on_accepted(self, tcp_socket: socket.socket) -> None:
+        self._add(tcp_socket)
+        file_limit = _read_file_limit()
         max_connections = file_limit - min(_RESERVED_FILES, file_limit // 2)
-        for _ in range(_ACCEPTS_PER_TURN):
-            try:
-                tcp_socket, _ = listening.accept()
-            except (BlockingIOError, ConnectionError):
-                return
-            except OSError as error:
-                # The socket stays readable, so another attempt right away would spin.
-                self._loop.remove_reader(listening.fileno())
-                self._loop.call_later(_ACCEPT_PAUSE_S, self._resume_accepting, listening)
-                self._log_refusal(describe_os_error(error), file_limit)
-                return
-            self._add(tcp_socket)
-            if len(self._pending) + self._count_connections() > max_connections:
-                self._drop(next(iter(self._pending)))
-                self._log_refusal(f"{max_connections} connections are open", file_limit)
+        if len(self._pending) + self._count_connections() > max_connections:
+            self._drop(next(iter(self._pending)))
+            self._log_refusal(f"{max_connections} connections are open")
 
-    def _log_refusal(self, reason: str, file_limit: int) -> None:
+    def _on_accept_error(self, error: OSError) -> None:
+        self._log_refusal(describe_os_error(error))
+
+    def _log_refusal(self, reason: str) -> None:
         if self._loop.time() >= self._next_log_s:
             self._next_log_s = self._loop.time() + _LOG_INTERVAL_S
             log.error(
                 "rpc.connections_refused",
                 reason=reason,
-                open_files_limit=file_limit,
+                open_files_limit=_read_file_limit(),
                 remedy="raise the hard limit of open files (LimitNOFILE, ulimit -Hn)",
             )
 
@@ -241,6 +225,10 @@ class TlsListener:
     def _stop_polling(self, handshake: _Handshake) -> None:
         self._loop.remove_reader(handshake.socket.fileno())
         self._loop.remove_writer(handshake.socket.fileno())
+
+
+def _read_file_limit() -> int:
+    return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
 def _is_urgent(tcp_socket: socket.socket) -> bool:

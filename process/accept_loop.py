@@ -1,0 +1,60 @@
+"""Accept all waiting connections of a listening socket in each iteration of the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable
+from typing import Final
+
+_MAX_ACCEPTS_PER_ITERATION: Final = 128
+_RETRY_S: Final = 0.5
+
+
+class AcceptLoop:
+    """Passes each new connection to `on_connection`, until `close`.
+
+    uvloop's server accepts one connection in each iteration. In a busy process a burst would then
+    wait in the kernel's backlog, where nothing can refuse a request or prefer an urgent one.
+
+    on_error:  receives the error of a failed `accept`, usually that the process is out of files.
+    """
+
+    def __init__(
+        self,
+        listening: socket.socket,
+        on_connection: Callable[[socket.socket], None],
+        on_error: Callable[[OSError], None],
+    ) -> None:
+        self._listening = listening
+        self._on_connection = on_connection
+        self._on_error = on_error
+        self._loop = asyncio.get_running_loop()
+        self._is_closed = False
+        listening.settimeout(0)
+        self._resume()
+
+    def close(self) -> None:
+        """Close the listening socket."""
+        if not self._is_closed:
+            self._is_closed = True
+            self._loop.remove_reader(self._listening.fileno())
+            self._listening.close()
+
+    def _resume(self) -> None:
+        if not self._is_closed:
+            self._loop.add_reader(self._listening.fileno(), self._accept)
+
+    def _accept(self) -> None:
+        for _ in range(_MAX_ACCEPTS_PER_ITERATION):
+            try:
+                connection, _address = self._listening.accept()
+            except (BlockingIOError, ConnectionError):
+                return
+            except OSError as error:
+                # The socket stays readable, so a retry now would spin.
+                self._loop.remove_reader(self._listening.fileno())
+                self._loop.call_later(_RETRY_S, self._resume)
+                self._on_error(error)
+                return
+            self._on_connection(connection)
