@@ -81,6 +81,11 @@ class Wakeup:
         self._close_reason: Exception | None = None
         self._waiter: asyncio.Future[None] | None = None
 
+    @property
+    def is_closed(self) -> bool:
+        """Whether `close` has been called."""
+        return self._close_reason is not None
+
     def wake(self) -> None:
         """Make the current or next `wait` return."""
         self._is_woken = True

@@ -10,7 +10,7 @@ from api.types.overlay import OverlayUpdate
 from manager.core.dispatcher.overlay_assignments import OverlayAssignments
 from manager.core.dispatcher.overlay_networks import OverlayNetworks
 from manager.core.store.query import View
-from process.notifier import Notifier
+from process.notifier import Notifier, Wakeup
 
 _MAX_UNCONFIRMED: Final = 16
 
@@ -53,23 +53,18 @@ class Outbox:
         self._unsent_round: int | None = None
         # The sequence number of each unconfirmed update, and the earliest round in it.
         self._unconfirmed: list[tuple[int, int]] = []
-        self._close_reason: SkepError | None = None
-        self._woken = Notifier()
+        self._wakeup = Wakeup()
 
     def wake(self, round_number: int) -> None:
         """Let the stream send the news of a round."""
-        if self._unsent_round is None and self._close_reason is None:
+        if self._unsent_round is None and not self._wakeup.is_closed:
             self._unsent_round = round_number
             self._rounds.hold(round_number)
-            self._woken.notify()
+            self._wakeup.wake()
 
     async def wait_woken(self) -> None:
         """Wait until there may be news. Errors: the reason given to `close`."""
-        while self._close_reason is None:
-            if self._unsent_round is not None:
-                return
-            await self._woken.wait()
-        raise self._close_reason
+        await self._wakeup.wait()
 
     def take_update(self, networks: OverlayNetworks, view: View) -> OverlayUpdate | None:
         """Return the node's next update, after `wait_woken`; None if it lacks nothing."""
@@ -99,9 +94,9 @@ class Outbox:
 
     def close(self, reason: SkepError) -> None:
         """End the stream with an error, and release its rounds."""
-        self._close_reason = self._close_reason or reason
+        if not self._wakeup.is_closed:
+            self._wakeup.close(reason)
         self.confirm(self._sequence)
         if self._unsent_round is not None:
             self._rounds.release(self._unsent_round)
             self._unsent_round = None
-        self._woken.notify()
