@@ -17,6 +17,7 @@ from engine.core.images.platform import parse_platform
 from registry.core.manifest import OciPlatform
 
 _STAGE_BYTES = 512  # estimated memory per stage, charged to the expansion budget
+_MAX_INDEX_DIGITS = 20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,9 +56,8 @@ def find_stage(stages: Sequence[ResolvedStage], name: str) -> int | None:
     for candidate in reversed(stages):
         if candidate.stage.alias == alias:
             return candidate.number
-    if name.isascii() and name.isdecimal() and int(name[:9]) < len(stages):
-        return int(name)
-    return None
+    is_index = name.isascii() and name.isdecimal() and len(name) <= _MAX_INDEX_DIGITS
+    return int(name) if is_index and int(name) < len(stages) else None
 
 
 def get_target_stage(stages: Sequence[ResolvedStage], name: str) -> ResolvedStage:

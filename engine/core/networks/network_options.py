@@ -223,7 +223,7 @@ def _parse_bool(options: Mapping[str, str], name: str, *, default: str = "true")
 def _parse_mtu(text: str, default: int) -> int:
     if not text:
         return default
-    if not (text.isascii() and text.isdigit() and 68 <= int(text[:6]) <= 65535):
+    if not (text.isascii() and text.isdigit() and len(text) < 20 and 68 <= int(text) <= 65535):
         raise InvalidArgument(f"invalid value {text!r} of the option {_MTU_OPTION}")
     return int(text)
 

@@ -118,9 +118,12 @@ def test_target_is_selected_by_name_or_index(name: str, last: str):
     assert step_names(plan)[-1].endswith(last)
 
 
-def test_unknown_target_is_refused():
-    with pytest.raises(DockerfileError, match='target stage "zz" could not be found'):
-        make_plan("FROM base", target="zz")
+@pytest.mark.parametrize(
+    "name", ["zz", "1", "0000000005", pytest.param("0" * 5000 + "5", id="long")]
+)
+def test_unknown_target_is_refused(name: str):
+    with pytest.raises(DockerfileError, match=f'target stage "{name[:64]}" could not be found'):
+        make_plan("FROM base", target=name)
 
 
 @pytest.mark.parametrize(

@@ -79,6 +79,7 @@ def test_macvlan_and_ipvlan_have_mode_and_parent() -> None:
         ("bridge", {BRIDGE + "gateway_mode_ipv6": "open"}, "unknown gateway mode open"),
         ("bridge", {BRIDGE + "host_binding_ipv4": "x"}, "invalid host address"),
         ("bridge", {"com.docker.network.driver.mtu": "9" * 30}, "mtu"),
+        ("bridge", {"com.docker.network.driver.mtu": "0000689999"}, "mtu"),
         ("bridge", {"com.docker.network.container_iface_prefix": "../x"}, "iface_prefix"),
         ("macvlan", {"macvlan_mode": "l2"}, "requested macvlan mode 'l2' is not valid"),
         ("ipvlan", {"ipvlan_mode": "bridge"}, "'l2' mode is the ipvlan driver default"),
