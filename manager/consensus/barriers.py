@@ -16,6 +16,8 @@ _Waiter = asyncio.Future[None]
 
 # How many timeouts a reader waits for while there is a leader, which is then only slow.
 _MAX_TIMEOUTS = 7
+# After the first timeout, a reader checks this often in each whether there is still a leader.
+_CHECKS_PER_TIMEOUT = 6
 
 
 class ReadBarriers:
@@ -66,11 +68,13 @@ class ReadBarriers:
         if waiter.done():
             return
         try:
-            for _ in range(_MAX_TIMEOUTS):
-                if (await asyncio.wait((waiter,), timeout=self._timeout_s))[0]:
+            timeout_s = self._timeout_s
+            for _ in range(1 + (_MAX_TIMEOUTS - 1) * _CHECKS_PER_TIMEOUT):
+                if (await asyncio.wait((waiter,), timeout=timeout_s))[0]:
                     return
                 if not self._has_leader():
                     raise NoLeader
+                timeout_s = self._timeout_s / _CHECKS_PER_TIMEOUT
             raise Overloaded("a read was not confirmed in time", retry_after_s=5)
         finally:
             waiter.cancel()

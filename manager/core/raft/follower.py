@@ -24,7 +24,10 @@ def become_follower(state: RaftState, term: int, leader: int) -> None:
 def tick(state: RaftState) -> bool:
     """Advance the election timer of a follower or candidate; return True when it expires."""
     state.election_elapsed += 1
-    if state.election_elapsed < state.election_timeout or not state.is_promotable():
+    if state.election_elapsed < state.election_timeout:
+        return False
+    if not state.is_promotable():
+        forget_leader(state)  # a voter does so by campaigning
         return False
     state.election_elapsed = 0
     return True

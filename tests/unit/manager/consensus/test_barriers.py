@@ -128,3 +128,24 @@ async def test_reader_of_a_slow_leader_is_told_of_overload_and_not_of_a_missing_
 
     with pytest.raises(Overloaded):
         await barriers.wait(0)
+
+
+async def test_reader_fails_within_five_seconds_if_the_leader_is_given_up_late(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """With two of five left, the leader first steps down, and then the follower times out."""
+    waits_s: list[float] = []
+
+    async def time_out(waiters: object, timeout: float) -> tuple[object, object]:
+        waits_s.append(timeout)
+        return (), waiters
+
+    monkeypatch.setattr(asyncio, "wait", time_out)
+    barriers = ReadBarriers(
+        lambda _: None, prefix=b"p", retry_s=1, timeout_s=3, has_leader=lambda: sum(waits_s) < 3.2
+    )
+
+    with pytest.raises(NoLeader):
+        await barriers.wait(0)
+
+    assert sum(waits_s) == 3.5

@@ -3,7 +3,7 @@
 import pytest
 
 from manager.core.raft.config import ReadMode
-from manager.core.raft.messages import MessageKind
+from manager.core.raft.messages import NONE, MessageKind
 from tests.fakes.raft_members import RaftGroup
 
 
@@ -75,3 +75,16 @@ def test_the_full_timeout_holds_for_other_peers_with_leases_and_without_pre_vote
     pass_ticks(members, 13, reporting=[2], peer=peer)
 
     assert set() == candidates(members)
+
+
+def test_partitioned_learner_forgets_its_leader_until_it_hears_from_it_again():
+    members = cluster_led_by_first(voters=3, learners=(4,))
+    members.isolate(4)
+
+    pass_ticks(members, 28, reporting=())
+    assert members[4].status().soft_state.leader == NONE
+    assert candidates(members) == set()
+
+    members.heal()
+    pass_ticks(members, 2, reporting=())
+    assert members[4].status().soft_state.leader == 1
