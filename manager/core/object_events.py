@@ -12,7 +12,7 @@ from typing import Any
 from msgspec import Struct
 
 from api.types.services import ServiceSpec
-from manager.core.dispatcher.node_status import OVERLOADED_MESSAGE
+from manager.core.dispatcher.node_status import is_marked_overloaded
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -81,7 +81,7 @@ def _get_node_attributes(node: Node) -> dict[str, str]:
     return {
         "availability": node.spec.Availability or "active",
         "drain": "" if node.drain is None else node.drain.state,
-        "overloaded": "true" if node.status.Message == OVERLOADED_MESSAGE else "false",
+        "overloaded": "true" if is_marked_overloaded(node) else "false",
         "role": node.role,
         "state": node.status.State,
     }

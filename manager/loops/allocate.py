@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from api.types.cluster_networks import Endpoint
-from api.types.nodes import NodeState
 from api.types.tasks import TaskState
 from manager.core.allocator.addresses import AddressesExhausted
 from manager.core.allocator.allocation import Allocation, has_same_allocations, holds_addresses
 from manager.core.allocator.tasks import allocate_task, needs_addresses
+from manager.core.dispatcher.node_status import mark_mesh_error
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -33,7 +33,6 @@ from process.time_slice import TimeSlice
 log = structlog.get_logger(__name__)
 
 _CHUNK_SIZE = 100
-_NO_MESH_PREFIX = "published ports do not reach other nodes: "
 _GATEWAY_RETRY_S = 5.0
 
 
@@ -214,7 +213,7 @@ class AllocateLoop:
                 if self._node_errors.get(node.id) != error.message:
                     log.warning("node.not_allocated", node_id=node.id, reason=error.message)
                 self._node_errors[node.id] = error.message
-                changes.append(_build_node_change(node.id, [], _NO_MESH_PREFIX + error.reason))
+                changes.append(_build_node_change(node.id, [], error.reason))
             else:
                 self._node_errors.pop(node.id, None)
         return changes
@@ -275,15 +274,13 @@ def _build_service_change(
 
 
 def _build_node_change(
-    node_id: str, networks: list[TaskNetwork], message: str = ""
+    node_id: str, networks: list[TaskNetwork], error_reason: str = ""
 ) -> Callable[[Transaction], None]:
     def change(tx: Transaction) -> None:
         node = tx.nodes.get(node_id)
         if node is None:
             return
-        # The message of a node that is not ready says why, and takes precedence.
-        is_ready = node.status.State == NodeState.READY
-        status = replace(node.status, Message=message) if is_ready else node.status
+        status = mark_mesh_error(node, error_reason).status
         if (node.networks, node.status) != (networks, status):
             tx.nodes.update(replace(node, networks=networks, status=status))
 

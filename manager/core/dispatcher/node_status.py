@@ -15,6 +15,8 @@ PAUSED_MESSAGE = "the node takes no new tasks for now: its daemon restarts, or i
 LEADER_CHANGED_MESSAGE = 'Node moved to "unknown" state due to leadership change in cluster'
 LOST_MESSAGE = "heartbeat failure on many nodes at once: this node's tasks are not replaced yet"
 OVERLOADED_MESSAGE = "the node's manager is the leader, and is overloaded"
+NO_MESH_PREFIX = "published ports do not reach other nodes: "
+_SEPARATOR = "; "
 
 
 class Registration(Struct, frozen=True, kw_only=True):
@@ -68,9 +70,26 @@ def is_lost(node: Node) -> bool:
 
 def mark_overloaded(node: Node, is_overloaded: bool) -> Node:
     """Return the leader's node with or without the message about overload, if it is ready."""
+    mesh_message = node.status.Message.removeprefix(OVERLOADED_MESSAGE).removeprefix(_SEPARATOR)
+    return _with_ready_message(node, mesh_message, is_overloaded=is_overloaded)
+
+
+def is_marked_overloaded(node: Node) -> bool:
+    """Return whether the node's message says that its manager is overloaded."""
+    return node.status.Message.startswith(OVERLOADED_MESSAGE)
+
+
+def mark_mesh_error(node: Node, reason: str) -> Node:
+    """Return the node with the reason why it has no ingress address, or none, if it is ready."""
+    mesh_message = reason and NO_MESH_PREFIX + reason
+    return _with_ready_message(node, mesh_message, is_overloaded=is_marked_overloaded(node))
+
+
+def _with_ready_message(node: Node, mesh_message: str, *, is_overloaded: bool) -> Node:
     if node.status.State != NodeState.READY:
-        return node
-    message = OVERLOADED_MESSAGE if is_overloaded else ""
+        return node  # its message says why, which takes precedence
+    parts = OVERLOADED_MESSAGE if is_overloaded else "", mesh_message
+    message = _SEPARATOR.join(filter(None, parts))
     return _replace_if_changed(node, status=replace(node.status, Message=message))
 
 
