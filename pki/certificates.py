@@ -14,12 +14,14 @@ from enum import StrEnum
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 from cryptography.x509.oid import NameOID
 from msgspec import Struct
 
 from pki.errors import BadCertificate, BadSigningRequest
+
+_MIN_RSA_BITS = 2048
 
 MANAGER_NAME = "swarm-manager"  # a DNS name in every manager's certificate, and in no other
 _CSR_LIMIT_BYTES = 16 << 10
@@ -128,6 +130,14 @@ def is_ca(certificate: x509.Certificate) -> bool:
     except (x509.ExtensionNotFound, ValueError):
         return False
     return extension.value.ca
+
+
+def describe_weak_key(certificate: x509.Certificate) -> str:
+    """Describe a key that OpenSSL refuses at the usual security level; "" for any other key."""
+    key = certificate.public_key()
+    if isinstance(key, rsa.RSAPublicKey) and key.key_size < _MIN_RSA_BITS:
+        return f"an RSA key of {key.key_size} bits"
+    return ""
 
 
 def create_builder(

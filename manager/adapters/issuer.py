@@ -6,6 +6,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 
+import structlog
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -20,6 +21,7 @@ from pki.certificates import (
     Identity,
     build_key_usage,
     create_builder,
+    describe_weak_key,
     is_ca,
     is_issued_by,
     load_certificate,
@@ -31,6 +33,8 @@ from pki.certificates import (
 from pki.errors import BadCertificate
 from pki.keys import key_to_pem, new_key
 from pki.tokens import new_join_token, root_digest
+
+log = structlog.get_logger(__name__)
 
 ROOT_NAME = "swarm-ca"
 _BACKDATE = timedelta(hours=1)
@@ -74,6 +78,8 @@ class LocalIssuer:
             raise InvalidSpec("CA certificate expires too soon: it must last for a year at least")
         if key and _load_signing_key(key).public_key() != root.public_key():
             raise InvalidSpec("the signing CA key is not that of the signing CA certificate")
+        if weakness := describe_weak_key(root):  # earlier releases accept it
+            log.warning("ca.weak_root", key=weakness, remedy="docker swarm ca --rotate")
         return RootKeyPair(to_pem(root).decode(), key)
 
     def cross_sign(self, new_root: str, old_root: RootKeyPair) -> str:

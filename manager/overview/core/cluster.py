@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Final
 
 from msgspec import Struct
@@ -16,6 +17,8 @@ from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
 from manager.drain.core.status import describe_drain
 from manager.overview.core.finding import FindingSubject, join_names
+from pki.certificates import describe_weak_key, load_certificate
+from pki.errors import BadCertificate
 
 _CLUSTER: Final = FindingSubject("cluster")
 
@@ -71,6 +74,17 @@ def check_versions(view: View) -> Iterator[Finding]:
         groups = "; ".join(f"{key} on {join_names(names[key])}" for key in sorted(names))
         message = f"nodes run different versions: {groups}"
         yield _CLUSTER.report(Level.WARNING, "mixed-versions", message, "docker node ls")
+
+
+def check_root_key(view: View) -> Iterator[Finding]:
+    """Report a root CA whose key is too short; during a rotation, the new root counts."""
+    for cluster in view.clusters:
+        root = cluster.root.rotation or cluster.root
+        with suppress(BadCertificate):
+            if weakness := describe_weak_key(load_certificate(root.certificate.encode())):
+                message = f"the root CA has {weakness}, which is too short to be safe: replace it"
+                command = "docker swarm ca --rotate"
+                yield _CLUSTER.report(Level.WARNING, "weak-root", message, command)
 
 
 def check_root_rotation(view: View) -> Iterator[Finding]:

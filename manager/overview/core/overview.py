@@ -23,6 +23,7 @@ from manager.overview.core.cluster import (
     Voter,
     check_nodes,
     check_quorum,
+    check_root_key,
     check_root_rotation,
     check_versions,
 )
@@ -77,6 +78,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     yield from check_overload(observed.overload_lags_s)
     yield from check_evictions(view)
     yield from check_versions(view)
+    yield from check_root_key(view)
     yield from check_root_rotation(view)
     yield from check_signing_keys(view)
     yield from check_access(view)

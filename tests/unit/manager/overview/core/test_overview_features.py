@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 from msgspec.structs import replace
+from structlog.testing import capture_logs
 
 from api.types.overview import Finding
 from manager.autoscale.status import list_autoscalers
@@ -20,6 +21,7 @@ from manager.overview.core.overview import Observations, build_overview
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS, small_cluster
 from tests.fakes.web_certificates import make_certificate
+from tests.rpc.test_own_roots import new_short_rsa_root
 from tests.stateful.specs import KINDS
 from tests.unit.manager.autoscale.simulation import QUERY, Simulation, stack_spec
 
@@ -138,3 +140,20 @@ async def test_root_rotation_names_the_nodes_that_must_renew() -> None:
 
     assert summarize([finding]) == ["progress root-rotation"]
     assert finding.Message == "the root CA is being rotated; waits for host-w2"
+
+
+async def test_root_with_a_short_rsa_key_is_accepted_with_a_warning() -> None:
+    with capture_logs() as logs:
+        weak = new_short_rsa_root()
+
+    def install(tx: Transaction) -> None:
+        (swarm,) = tx.clusters
+        tx.clusters.update(replace(swarm, root=replace(swarm.root, certificate=weak.certificate)))
+
+    async with small_cluster() as cluster:
+        await cluster.store.update(install)
+        (finding,) = list_findings(cluster.env, "cluster")
+
+    assert [entry["event"] for entry in logs] == ["ca.weak_root"]
+    assert summarize([finding]) == ["warning weak-root"]
+    assert "RSA key of 1024 bits" in finding.Message
