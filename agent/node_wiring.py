@@ -1,6 +1,6 @@
 """Wiring of a swarm node: create the node with its real adapters, and clean up after it leaves.
 
-Import this module only in a swarm: gRPC and cryptography cost 20 MB of memory and 0.25 s.
+Import this module only in a swarm: with protobuf and cryptography, it takes 17 MB and 0.2 s.
 """
 
 from __future__ import annotations
@@ -52,7 +52,10 @@ from engine.containers.remove import remove
 from engine.overlay.gateway import close_gateway
 from engine.ports.attachments import NoAttachments
 from engine.wiring import Engine
+from pki.channels import Credentials, open_session_channel
+from pki.manager_channel import open_local_session_channel
 from process.clock import Clock
+from transport.any_stub import AnyChannel
 
 log = structlog.get_logger(__name__)
 
@@ -102,13 +105,20 @@ def new_node(
             get_allowed_privileges=lambda: settings.current.allow_service_privileges,
         )
     )
+
+    def open_channel(address: str, credentials: Credentials) -> AnyChannel:
+        # The node of a swarm's only manager then never loads grpcio, which takes 17 MB.
+        if nodes[0].is_own_manager(address):
+            return open_local_session_channel(address, credentials)
+        return open_session_channel(address, credentials)
+
     counters = KernelCounters(lambda: list_task_processes(engine.containers.store.all()), clock)
     node = SwarmNode(
         NodeEnv(
             file=file,
             certificates=certificates,
             launcher=launcher,
-            dispatchers=GrpcDispatchers(),
+            dispatchers=GrpcDispatchers(open_channel),
             clock=clock,
             random=random,
             describe=describe,

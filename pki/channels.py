@@ -63,7 +63,7 @@ def open_channel(
     The peer must be a manager of this cluster: its certificate must chain to a trusted root and
     contain `MANAGER_NAME`, regardless of the address. New credentials require a new channel.
     """
-    import grpc.aio  # noqa: PLC0415 - managers do not load grpcio
+    import grpc.aio  # noqa: PLC0415 - neither a manager nor the leader's own agent needs it
 
     channel_credentials = grpc.ssl_channel_credentials(
         credentials.roots, credentials.key, credentials.chain

@@ -1,9 +1,9 @@
-"""A manager's channels to other managers. They run on the event loop, without grpcio."""
+"""Channels from a manager to the others, and from a node to its own manager, without grpcio."""
 
 from __future__ import annotations
 
 from pki.certificates import MANAGER_NAME
-from pki.channels import Credentials
+from pki.channels import SESSION_PING_INTERVAL_S, Credentials
 from pki.ssl_context import build_client_context
 from transport.channel import Channel
 
@@ -11,3 +11,9 @@ from transport.channel import Channel
 def open_manager_channel(address: str, credentials: Credentials) -> Channel:
     """Return a channel to the manager at host:port, with the checks of `open_channel`."""
     return Channel(address, build_client_context(credentials), MANAGER_NAME)
+
+
+def open_local_session_channel(address: str, credentials: Credentials) -> Channel:
+    """Return a channel for a node's session with its own manager."""
+    context = build_client_context(credentials)
+    return Channel(address, context, MANAGER_NAME, SESSION_PING_INTERVAL_S)

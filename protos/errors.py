@@ -7,9 +7,9 @@ its base classes, most derived first. The caller raises the first class that its
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import cast
 
 from api.errors import (
     Conflict,
@@ -51,14 +51,15 @@ def translate_rpc_errors() -> Iterator[None]:
     Other errors are converted by their code: Unavailable without a connection, Expired after the
     caller's timeout. Cancellation is not converted.
     """
-    import grpc.aio  # noqa: PLC0415 - managers do not load grpcio
-
     try:
         yield
-    except grpc.aio.AioRpcError as cause:
-        # The stubs declare a tuple; the library returns its Metadata, which is a mapping.
-        metadata = cast("Mapping[str, str] | None", cause.trailing_metadata())
-        raise from_status(cause.code().name, cause.details() or "", metadata or {}) from cause
+    except Exception as cause:
+        # A process that has opened no channel of grpcio must not load it here.
+        aio = sys.modules.get("grpc.aio")
+        if aio is None or not isinstance(cause, aio.AioRpcError):
+            raise
+        metadata = cause.trailing_metadata() or {}
+        raise from_status(cause.code().name, cause.details() or "", metadata) from cause
 
 
 def from_status(code: str, details: str, metadata: Mapping[str, str]) -> SkepError:

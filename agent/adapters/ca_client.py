@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import grpc.aio
+from typing import TYPE_CHECKING
 
 from agent.ports.ca import CertificateResponse
 from pki.channels import Credentials, open_channel
@@ -10,7 +10,10 @@ from pki.join_channel import open_join_channel
 from pki.tokens import JoinToken
 from protos.errors import translate_rpc_errors
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
-from protos.skep.v1.ca_pb2_grpc import CAStub
+from transport.any_stub import AnyStub
+
+if TYPE_CHECKING:
+    import grpc.aio
 
 _TIMEOUT_S = 15.0
 
@@ -39,6 +42,7 @@ class GrpcCaClient:
 async def _issue(
     channel: grpc.aio.Channel, message: IssueNodeCertificateRequest
 ) -> CertificateResponse:
+    stub = AnyStub(channel, "skep.v1.CA")
     with translate_rpc_errors():
-        response = await CAStub(channel).IssueNodeCertificate(message, timeout=_TIMEOUT_S)
+        response = await stub.IssueNodeCertificate(message, timeout=_TIMEOUT_S)
     return CertificateResponse(response.chain, response.roots)

@@ -19,8 +19,6 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
-import grpc.aio
-
 from agent.adapters.assignments_wire import assignments_from_wire, to_wire
 from agent.core.assignments import AssignmentsMessage
 from agent.core.overlay_updates import merge_updates
@@ -54,14 +52,10 @@ from protos.overlay import from_wire as update_from_wire
 from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1 import overlay_pb2 as overlay_wire
 from protos.skep.v1.access_pb2 import AccessConfirmRequest, AccessWatchRequest
-from protos.skep.v1.access_pb2_grpc import AccessStub
-from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
 from protos.skep.v1.identity_pb2 import IssueTokenRequest
-from protos.skep.v1.identity_pb2_grpc import IdentityStub
 from protos.skep.v1.logs_pb2 import LogsListenRequest, LogsOrder, LogsPosition, LogsPublishRequest
-from protos.skep.v1.logs_pb2_grpc import LogsStub
-from protos.skep.v1.overlay_pb2_grpc import OverlayStub
 from protos.usage import to_wire as usage_to_wire
+from transport.any_stub import AnyChannel, AnyStub
 
 _UPDATE_TIMEOUT_S = 10.0
 # For calls whose failure ends the session. A new session would only add to a busy leader's work.
@@ -80,7 +74,7 @@ class GrpcDispatchers:
     """Implements `DispatcherClientFactory`."""
 
     def __init__(
-        self, open_channel: Callable[[str, Credentials], grpc.aio.Channel] = open_session_channel
+        self, open_channel: Callable[[str, Credentials], AnyChannel] = open_session_channel
     ) -> None:
         self._open_channel = open_channel
 
@@ -97,13 +91,15 @@ class _GrpcDispatcher:
 
     def __init__(
         self,
-        open_channel: Callable[[], grpc.aio.Channel],
+        open_channel: Callable[[], AnyChannel],
         diagnose: Callable[[], Awaitable[SkepError | None]],
     ) -> None:
         self._open_channel = open_channel
         self._channel = open_channel()
         self._diagnose = diagnose
-        self._stub = DispatcherStub(self._channel)
+        self._stub = AnyStub(self._channel, "skep.v1.Dispatcher")
+        self._overlay = AnyStub(self._channel, "skep.v1.Overlay")
+        self._access = AnyStub(self._channel, "skep.v1.Access")
 
     async def session(
         self, registration: SessionRequest
@@ -176,7 +172,7 @@ class _GrpcDispatcher:
     async def overlays(self, session_id: str) -> AsyncIterator[OverlayUpdate]:
         """Yield the updates to the overlay networks of this node."""
         request = overlay_wire.OverlayRequest(session_id=session_id, takes_targets=True)
-        call = OverlayStub(self._channel).Watch(request)
+        call = self._overlay.Watch(request)
         try:
             with translate_rpc_errors():
                 async for update in reassemble_updates(call):
@@ -192,13 +188,13 @@ class _GrpcDispatcher:
             session_id=session_id, sequence=sequence, draining=sorted(draining)
         )
         with _translate_unary_errors():
-            await OverlayStub(self._channel).Confirm(request, timeout=_SESSION_CALL_TIMEOUT_S)
+            await self._overlay.Confirm(request, timeout=_SESSION_CALL_TIMEOUT_S)
 
     async def report_gateway(self, session_id: str, report: GatewayReport) -> None:
         """Send the report of this node's gateway."""
         request = report_to_wire(session_id, report)
         with _translate_unary_errors():
-            await OverlayStub(self._channel).Report(request, timeout=_UPDATE_TIMEOUT_S)
+            await self._overlay.Report(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def wait_overlays_settled(
         self, session_id: str, timeout_s: float, task_id: str = ""
@@ -211,7 +207,7 @@ class _GrpcDispatcher:
             session_id=session_id, limit_ms=round(timeout_s * 1000), task_id=task_id
         )
         with _translate_unary_errors():
-            response = await OverlayStub(self._channel).Settled(request, timeout=timeout_s + 1)
+            response = await self._overlay.Settled(request, timeout=timeout_s + 1)
         return PropagationStatus(response.settled, response.draining)
 
     async def attach(
@@ -231,7 +227,7 @@ class _GrpcDispatcher:
             addresses=addresses,
         )
         with _translate_unary_errors():
-            response = await OverlayStub(self._channel).Attach(request, timeout=_ATTACH_TIMEOUT_S)
+            response = await self._overlay.Attach(request, timeout=_ATTACH_TIMEOUT_S)
         return attachment_from_wire(response)
 
     async def keep_attachments(
@@ -246,11 +242,11 @@ class _GrpcDispatcher:
             ],
         )
         with _translate_unary_errors():
-            await OverlayStub(self._channel).Keep(request, timeout=_SESSION_CALL_TIMEOUT_S)
+            await self._overlay.Keep(request, timeout=_SESSION_CALL_TIMEOUT_S)
 
     async def watch_access(self, session_id: str) -> AsyncIterator[AccessUpdate]:
         """Yield the updates of the access policy, each joined from its messages."""
-        call = AccessStub(self._channel).Watch(AccessWatchRequest(session_id=session_id))
+        call = self._access.Watch(AccessWatchRequest(session_id=session_id))
         documents: dict[str, bytes] = {}
         try:
             with translate_rpc_errors():
@@ -266,13 +262,13 @@ class _GrpcDispatcher:
         """Acknowledge the updates of the access policy up to this sequence number."""
         request = AccessConfirmRequest(session_id=session_id, sequence=sequence)
         with _translate_unary_errors():
-            await AccessStub(self._channel).Confirm(request, timeout=_SESSION_CALL_TIMEOUT_S)
+            await self._access.Confirm(request, timeout=_SESSION_CALL_TIMEOUT_S)
 
     async def renew_keys(self, session_id: str) -> None:
         """Request new keys for encrypted networks."""
         request = overlay_wire.RenewKeysRequest(session_id=session_id)
         with _translate_unary_errors():
-            await OverlayStub(self._channel).RenewKeys(request, timeout=_UPDATE_TIMEOUT_S)
+            await self._overlay.RenewKeys(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def update_task_status(self, session_id: str, updates: Mapping[str, TaskStatus]) -> None:
         """Report the status of tasks. If the leader is overloaded, wait and report it again."""
@@ -295,8 +291,9 @@ class _GrpcDispatcher:
     async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:
         """Request a JWT for a task."""
         request = IssueTokenRequest(task_id=task_id, audience=audience, lifetime_s=lifetime_s)
+        stub = AnyStub(self._channel, "skep.v1.Identity")
         with translate_rpc_errors():
-            reply = await IdentityStub(self._channel).IssueToken(request, timeout=_UPDATE_TIMEOUT_S)
+            reply = await stub.IssueToken(request, timeout=_UPDATE_TIMEOUT_S)
         return IdentityToken(reply.token, reply.lifetime_s, reply.vault_settings)
 
     async def listen_orders(
@@ -304,7 +301,7 @@ class _GrpcDispatcher:
     ) -> AsyncIterator[LogSubscriptionMessage | DialOrder]:
         """Yield log subscriptions, and orders to open a tunnel."""
         request = LogsListenRequest(session_id=session_id, can_dial=True)
-        call = LogsStub(self._channel).Listen(request)
+        call = AnyStub(self._channel, "skep.v1.Logs").Listen(request)
         try:
             with translate_rpc_errors():
                 async for order in call:
@@ -317,7 +314,7 @@ class _GrpcDispatcher:
     ) -> None:
         """Stream a subscription's logs on a connection of its own, apart from the heartbeats."""
         async with self._open_channel() as channel:
-            call = LogsStub(channel).Publish()
+            call = AnyStub(channel, "skep.v1.Logs").Publish()
             with translate_rpc_errors():
                 await _write_log_messages(call, session_id, subscription_id, messages)
                 await call

@@ -155,6 +155,11 @@ class SwarmNode:
         """The address of this node's VXLAN tunnel endpoint."""
         return self.state.data_path or split_host_port(self.state.advertise, 0)[0]
 
+    def is_own_manager(self, address: str) -> bool:
+        """Return whether this node's own manager answers at an address."""
+        own_addresses = self.state.advertise, local_address(self.state.listen)
+        return self.status.is_manager and address in own_addresses
+
     async def wait_for_status(self) -> None:
         """Wait until the local manager's state is known, for a limited time after a start."""
         if self._status_deadline_s:

@@ -9,8 +9,8 @@ from pki.channels import Credentials, open_channel
 from process.tasks import cancel
 from protos.errors import translate_rpc_errors
 from protos.skep.v1.tunnel_pb2 import RequestHead
-from protos.skep.v1.tunnel_pb2_grpc import TunnelStub
 from protos.tunnel import Multiplexer, TunnelStream
+from transport.any_stub import AnyStub
 
 
 async def serve_tunnel(server: TunnelServer, address: str, credentials: Credentials) -> None:
@@ -29,6 +29,6 @@ async def serve_tunnel(server: TunnelServer, address: str, credentials: Credenti
     try:
         async with open_channel(address, credentials) as channel:
             with translate_rpc_errors():
-                await tunnel.receive(TunnelStub(channel).Connect(tunnel.send()))
+                await tunnel.receive(AnyStub(channel, "skep.v1.Tunnel").Connect(tunnel.send()))
     finally:
         await cancel(*requests)

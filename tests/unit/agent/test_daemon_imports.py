@@ -19,8 +19,8 @@ def list_loaded(code: str, prefixes: tuple[str, ...]) -> list[str]:
     return [name for name in loaded if name.startswith(prefixes)]
 
 
-def test_member_of_a_swarm_imports_no_guard_and_no_fastapi():
-    prefixes = (*GUARDS, *UNUSED_LIBRARIES, "fastapi", "pydantic", "manager")
+def test_member_of_a_swarm_imports_neither_guards_nor_fastapi_nor_grpcio():
+    prefixes = (*GUARDS, *UNUSED_LIBRARIES, "fastapi", "grpc", "pydantic", "manager")
 
     assert list_loaded("import agent.daemon, agent.node_wiring", prefixes) == []
 
