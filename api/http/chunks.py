@@ -17,6 +17,11 @@ class ChunkScanner:
         self._partial_line = b""
         self._is_in_last_chunk = False
 
+    @property
+    def remaining_bytes(self) -> int | None:
+        """The rest of the current chunk, with its CRLF; None in a size line or the last chunk."""
+        return None if self._partial_line or self._is_in_last_chunk else self._payload_bytes
+
     def find_end(self, data: bytes) -> int:
         """Return the offset in the body's next bytes at which it may end, or else their length."""
         start = 0 if self._is_in_last_chunk else self._skip_chunks(data)

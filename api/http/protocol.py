@@ -11,10 +11,11 @@ from uvicorn.protocols.http.httptools_impl import STATUS_LINE
 from uvicorn.server import ServerState
 
 from api.access.principal import Principal
-from api.http.framing import HTTP2_PREFACE, FramingProtocol
+from api.http.framing import HTTP2_PREFACE, FramingProtocol, RequestPhase
 from api.http.peers import identify_peer
 from api.http.principals import BEHIND_DAEMON_KEY
 from api.http.raw_stream import RawStream
+from api.http.request_body import DetachedBody
 from api.http.send_buffer import enlarge_send_buffer
 from api.http.unix_peers import is_unix_peer, peer_process_name, start_group_lookup
 
@@ -114,6 +115,24 @@ class HijackProtocol(FramingProtocol):
             stream.eof_received()
         self.flow.resume_reading()
         return stream
+
+    def detach_body(self) -> DetachedBody | None:
+        """Stop reading the connection; see `RequestBody.detach`."""
+        is_chunked = self.phase is RequestPhase.CHUNKED_BODY
+        remaining_bytes = self._chunks.remaining_bytes if is_chunked else self._remaining_body_bytes
+        if (
+            remaining_bytes is None
+            or self._is_request_complete
+            or self._is_closing
+            or self.transport.is_closing()
+            or self.transport.get_extra_info("ssl_object") is not None
+        ):
+            return None
+        self._deliver_body()
+        self.flow.pause_reading()
+        self._is_closing, self.cycle.keep_alive = True, False
+        descriptor = self.transport.get_extra_info("socket").fileno()
+        return DetachedBody(bytes(self.cycle.body), descriptor, is_chunked, remaining_bytes)
 
     def abort(self) -> None:
         """Abort the connection and the response."""

@@ -11,6 +11,7 @@ from starlette.responses import Response
 
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
 from api.http.query import Query
+from api.http.request_body import RequestBody
 from api.http.routing import Router
 from api.types.containers import ContainerConfig
 from api.types.exec import ExecCreateResponse
@@ -51,7 +52,7 @@ async def write_path(request: Request, ref: str, query: Query, env: Containers) 
         no_overwrite_dir_non_dir=query.boolean("noOverwriteDirNonDir"),
         copy_uid_gid=query.boolean("copyUIDGID"),
     )
-    await put_archive(env, ref, query.text("path"), request.stream(), options)
+    await put_archive(env, ref, query.text("path"), RequestBody(request), options)
     return EmptyResponse(200)
 
 

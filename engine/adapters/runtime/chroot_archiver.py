@@ -15,6 +15,7 @@ from contextlib import aclosing
 from typing import TypeVar
 
 from api.errors import Conflict, Internal, InvalidArgument, NoSpaceLeft, SkepError
+from api.http.request_body import DetachedBody, RequestBody
 from engine.adapters.mounts import unshare_working_directory
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime.archive_worker import ArchiveWorker
@@ -99,24 +100,27 @@ class ChrootArchiver:
             )
             handle.close()
         else:
-            error_message = await self._extract_large(view, request, _prepend(head, chunks))
+            error_message = await self._extract_large(view, request, head, chunks)
         if error_message is not None:
             raise _translate_worker_error(error_message, request.path)
 
     async def _extract_large(
-        self, view: RootfsView, request: ExtractRequest, chunks: AsyncIterator[bytes]
+        self, view: RootfsView, request: ExtractRequest, head: bytes, chunks: AsyncIterator[bytes]
     ) -> str | None:
         handle, _ = await self._run_in_rootfs(view, request.path, lambda: None)
         try:
+            # The worker reads the client's socket itself if it can, which saves three copies.
+            body = chunks.detach() if isinstance(chunks, RequestBody) else None
             owner = "{}:{}".format(*request.owner) if request.owner else ""
             namespace = "" if handle.user is None else f"{NAMESPACE_PREFIX}{handle.user}"
             worker = ArchiveWorker(
                 "place", namespace or _format_id_maps(view.ids), str(handle.root), request.path,
                 "1" if request.no_overwrite_dir_non_dir else "0", owner, self._zstd_path,
-                descriptors=handle.inherited,
+                _describe_body(body) if body else "",
+                descriptors=(*handle.inherited, body.descriptor) if body else handle.inherited,
             )  # fmt: skip
             async with aclosing(worker):
-                await worker.write_all(chunks)
+                await worker.write_all(_prepend(head + body.buffered if body else head, chunks))
                 return await worker.wait()
         finally:
             handle.close()
@@ -314,6 +318,10 @@ async def _prepend(head: bytes, chunks: AsyncIterator[bytes]) -> AsyncIterator[b
     yield head
     async for chunk in chunks:
         yield chunk
+
+
+def _describe_body(body: DetachedBody) -> str:
+    return f"{body.descriptor}:{'chunked' if body.is_chunked else 'sized'}:{body.remaining_bytes}"
 
 
 def _format_id_maps(ids: IdMaps | None) -> str:

@@ -6,9 +6,10 @@ Operations:
       Write a tar of PATH to stdout, with its entries rooted at NAME.
   tree IDS ROOT
       Write a tar of the whole rootfs to stdout.
-  place IDS ROOT PATH NO_OVERWRITE OWNER ZSTD
+  place IDS ROOT PATH NO_OVERWRITE OWNER ZSTD [BODY]
       Extract the tar on stdin into PATH. NO_OVERWRITE is 1 for `noOverwriteDirNonDir`, OWNER is
-      uid:gid or "", and ZSTD is the import path of the zstandard package.
+      uid:gid or "", and ZSTD is the import path of the zstandard package. Unless BODY is "", the
+      tar continues on a client's socket: see `SocketBody`.
   changes PLACEHOLDERS UPPER LOWER...
       Write the changes of the layer UPPER to stdout, each as kind, path and NUL.
   layer IDS PLACEHOLDERS UPPER LOWER...
@@ -30,7 +31,7 @@ import sys
 
 TYPE_CHECKING = False  # `typing` is slow to import
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
 NAMESPACE_PREFIX = "ns:"
 _MAX_MEMORY_BYTES = 1 << 30
@@ -84,15 +85,41 @@ def _pack_rootfs(ids: str, root: str) -> None:
     output.finish()
 
 
-def _extract(ids: str, root: str, path: str, no_overwrite: str, owner: str, zstd_path: str) -> None:
+def _place(
+    ids: str, root: str, path: str, no_overwrite: str, owner: str, zstd_path: str, body: str = ""
+) -> None:
+    from itertools import chain  # noqa: PLC0415 per operation
+
+    from engine.adapters.trees.socket_body import SocketBody  # noqa: PLC0415 per operation
+    from engine.adapters.unpacking.source import read_in_place  # noqa: PLC0415 per operation
+
+    rest = SocketBody(body) if body else None
+    chunks = chain(read_in_place(0), rest.read_in_place() if rest else ())
+    try:
+        _extract(chunks, ids, root, path, no_overwrite, owner, zstd_path)
+    finally:
+        if rest:
+            rest.drain()
+
+
+def _extract(
+    chunks: Iterator[bytes | memoryview],
+    ids: str,
+    root: str,
+    path: str,
+    no_overwrite: str,
+    owner: str,
+    zstd_path: str,
+) -> None:
     import resource  # noqa: PLC0415 only here
+    from itertools import chain  # noqa: PLC0415 per operation
 
     from engine.adapters.trees.extract import extract  # noqa: PLC0415 per operation
     from engine.adapters.unpacking import source  # noqa: PLC0415 per operation
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
 
-    head = b""  # the longest compression magic number (xz) has 6 bytes
-    while len(head) < 6 and (more := os.read(0, source.CHUNK_BYTES)):
+    head = b""
+    while len(head) < source.MAGIC_BYTES and (more := next(chunks, b"")):
         head += more
     compression = source.detect_compression(head)
     source.load_decompressor(compression, zstd_path)
@@ -101,12 +128,9 @@ def _extract(ids: str, root: str, path: str, no_overwrite: str, owner: str, zstd
         _enter_user_namespace(int(ids.removeprefix(NAMESPACE_PREFIX)))
         ids = ""
     chroot_into(int(root))
-    buffered = iter((head,))
-    chunks = (
-        source.decompress_stream(lambda count: next(buffered, b"") or os.read(0, count), zstd_path)
-        if compression
-        else source.read_in_place(0, head)
-    )
+    received = chunks = chain((head,), chunks)
+    if compression:
+        chunks = source.decompress_stream(lambda _: bytes(next(received, b"")), zstd_path)
     uid, colon, gid = owner.partition(":")
     extract(
         source.StreamSource(chunks),
@@ -194,7 +218,7 @@ def _describe_error(error: OSError) -> str:
 _OPERATIONS: dict[str, Callable[..., None]] = {
     "pack": _pack,
     "tree": _pack_rootfs,
-    "place": _extract,
+    "place": _place,
     "changes": _list_changes,
     "layer": _pack_layer,
 }

@@ -147,12 +147,11 @@ class StreamSource:
         return False
 
 
-def read_in_place(fd: int, head: bytes) -> Iterator[bytes | memoryview]:
-    """Yield `head`, then a descriptor's data. Each chunk overwrites the previous one.
+def read_in_place(fd: int) -> Iterator[memoryview]:
+    """Yield a descriptor's data. Each chunk overwrites the previous one.
 
     A new buffer for each read would cost more in page faults than the read itself.
     """
-    yield head
     buffer = memoryview(bytearray(CHUNK_BYTES))
     while count := os.readv(fd, [buffer]):
         yield buffer[:count]

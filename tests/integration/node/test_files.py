@@ -13,6 +13,7 @@ import socket
 import tarfile
 import threading
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -294,6 +295,28 @@ def test_malicious_tar_cannot_escape_the_container(
     assert not Path("/escaped").exists()
     assert not (daemon.root / "escaped").exists()
     assert daemon.docker("version").returncode == 0
+
+
+@pytest.mark.parametrize("is_chunked", [False, True], ids=["sized", "chunked"])
+@pytest.mark.parametrize("compress", [bytes, partial(gzip.compress, compresslevel=1)])
+def test_large_upload_arrives_unchanged(
+    daemon: Node, compress: Callable[[bytes], bytes], is_chunked: bool
+) -> None:
+    ref, content = create_container(daemon), os.urandom(4 << 20)
+    tar = compress(tar_of(("x", content)))
+    chunks = (tar[start : start + 30_001] for start in range(0, len(tar), 30_001))
+
+    daemon.api().containers.get(ref).put_archive("/tmp", chunks if is_chunked else tar)
+
+    assert read_file(daemon, ref, "/tmp/x") == content
+
+
+def test_client_gets_the_error_of_a_large_upload(daemon: Node) -> None:
+    """The Python client reads the response only after it has sent the whole request."""
+    container = daemon.api().containers.get(create_container(daemon))
+
+    with pytest.raises(APIError, match="invalid tar header"):
+        container.put_archive("/tmp", b"\xff" * (8 << 20))
 
 
 def test_garbage_or_truncated_tar_is_refused_with_400(daemon: Node, container_id: str) -> None:
