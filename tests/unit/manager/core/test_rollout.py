@@ -77,6 +77,16 @@ def test_weights_give_each_side_its_share(share: int, canaries: int, stables: in
     assert total <= 5100
 
 
+@pytest.mark.parametrize("share", [1, 10, 25, 33, 50, 75, 90])
+def test_weights_keep_the_share_of_a_service_with_thousands_of_tasks(share: int) -> None:
+    canaries, stables = 100 * share, 10_000
+    new, old = compute_side_weights(share, canaries, stables)
+    total = new * canaries + old * stables
+
+    assert abs(100 * new * canaries - share * total) <= total
+    assert total <= 5 * (canaries + stables)
+
+
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [((0, 3, 5), (0, 1)), ((100, 3, 5), (1, 0)), ((50, 0, 5), (0, 1)), ((50, 2, 0), (1, 0))],
