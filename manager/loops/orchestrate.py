@@ -51,6 +51,7 @@ from manager.loops.isolation import RETRY_S, isolate
 from manager.loops.service_views import (
     build_service_view,
     default_rebalance_policy,
+    find_stable_service,
     get_service,
     list_slot_tasks,
     may_omit_slots,
@@ -202,10 +203,10 @@ class OrchestrateLoop:
         if not self._is_large(view, service) or not may_omit_slots(view, service):
             self._indexes.pop(service_id, None)
             return build_service_view(view, service_id, self._nodes)
-        index = self._indexes.get(service_id)
-        if index is None or not index.is_valid_for(service):
+        index, stable = self._indexes.get(service_id), find_stable_service(view, service)
+        if index is None or not index.is_valid_for(service, stable):
             keys = map(get_slot_key, view.tasks.by(service=service_id))
-            index = self._indexes[service_id] = SlotIndex(service, keys)
+            index = self._indexes[service_id] = SlotIndex(service, keys, stable)
             if is_global(service):
                 index.changed.update(self._nodes)
                 self._node_dependent_ids.add(service_id)

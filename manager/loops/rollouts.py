@@ -9,8 +9,10 @@ import structlog
 from msgspec.structs import replace
 
 from api.errors import Unavailable
+from api.types.tasks import TaskState
 from manager.access.core.placement import restrict_nodes
 from manager.core.dispatcher.network_members import is_target
+from manager.core.objects.node import Node
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -30,6 +32,7 @@ from manager.core.store.watch import WatchFilter
 from manager.gateway.core.reports import GatewayReports
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.delay_queue import DelayQueue
+from manager.loops.orchestrate import is_equivalent_for_tasks
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
@@ -78,7 +81,10 @@ class RolloutLoop:
     def on_event(self, event: StoreEvent) -> None:
         """Enqueue the rollouts that a change may affect."""
         match event.object:
-            case Task(service_id=service_id) | Service(id=service_id):
+            case Task(service_id=service_id) as task:
+                if service_id in self._active_service_ids and _may_change_counts(event, task):
+                    self._queue.add(service_id)
+            case Service(id=service_id):
                 if service_id in self._active_service_ids:
                     self._queue.add(service_id)
             case Rollout(id=service_id) as rollout:
@@ -87,6 +93,8 @@ class RolloutLoop:
                 else:
                     self._active_service_ids[service_id] = None
                     self._queue.add(service_id)
+            case Node() if _is_equivalent(event):
+                pass
             case _:
                 for service_id in self._active_service_ids:
                     self._queue.add(service_id)
@@ -121,6 +129,17 @@ class RolloutLoop:
         log.info("rollout.changed", service_id=service_id, state=describe(advanced))
         await self._store.update(partial(store_rollout, rollout=advanced))
         return 0.0
+
+
+def _may_change_counts(event: StoreEvent, task: Task) -> bool:
+    """Return whether a task's change may matter to `count_tasks`; the steps of a start do not."""
+    return event.action is not Action.UPDATE or task.status.State >= TaskState.RUNNING
+
+
+def _is_equivalent(event: StoreEvent) -> bool:
+    """Return whether a node's change, such as its return to a new leader, leaves counts alone."""
+    old = event.old if event.action is Action.UPDATE else None
+    return old is not None and is_equivalent_for_tasks(old, event.object)
 
 
 def count_tasks(view: View, rollout: Rollout) -> TaskCounts:

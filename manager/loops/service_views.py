@@ -57,7 +57,7 @@ def build_service_view(
         should_rebalance=is_rebalanced,
         unmet_dependencies="" if service.is_removed else describe_unmet_dependencies(view, service),
         rollout=rollout,
-        stable=None if rollout is None else stable_service(view, service, rollout),
+        stable=find_stable_service(view, service),
         aborted_ns=get_abort_time_ns(view, service),
         blocked_update=explain_blocked_update(view, service) if may_be_blocked else "",
         may_store_reloads=view.schema >= FIELDS[Task]["reload"],
@@ -70,6 +70,12 @@ def get_service(view: View, service_id: str) -> Service:
     return view.services.get(service_id) or Service(id=service_id, is_removed=True)
 
 
+def find_stable_service(view: View, service: Service) -> Service | None:
+    """Return a service with its stable spec; None outside of a rollout."""
+    rollout = None if service.is_removed else active_rollout(view, service.id)
+    return None if rollout is None else stable_service(view, service, rollout)
+
+
 def list_slot_tasks(tasks: Rows[Task], service_id: str, key: SlotKey) -> list[Task]:
     """Return the tasks of a service's slot."""
     if isinstance(key, str):
@@ -79,9 +85,10 @@ def list_slot_tasks(tasks: Rows[Task], service_id: str, key: SlotKey) -> list[Ta
 
 def may_omit_slots(view: View, service: Service) -> bool:
     """Return whether a service can have a `SlotIndex`. Other services are read in full."""
+    if (rollout := active_rollout(view, service.id)) is not None:
+        return not rollout.is_global
     return not (
         service.job is not None
-        or active_rollout(view, service.id) is not None
         or get_abort_time_ns(view, service)
         or (is_global(service) and find_scope(view, service) is not None)
         or (should_rebalance(view, service) and not is_global(service))

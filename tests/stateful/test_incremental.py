@@ -17,9 +17,11 @@ from api.cluster_errors import StaleVersion
 from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import Placement
 from manager.cluster.services.remove import remove_service
+from manager.cluster.services.rollout import NoRollout, control_rollout
 from manager.core.dispatcher.network_members import is_member, is_target_of
 from manager.core.orchestrator.actions import Action
 from manager.core.orchestrator.reconcile import reconcile
+from manager.core.rollout.machine import InvalidTransition, RolloutCommand
 from manager.loops.service_views import build_service_view
 from tests.examples import scaled
 from tests.stateful.agent import Agent
@@ -79,6 +81,11 @@ def set_availability(node_id: str, availability: str, cluster: Operator) -> None
         cluster.set_availability(node_id, availability)
 
 
+def steer(command: RolloutCommand, cluster: Operator) -> None:
+    with suppress(NoRollout, InvalidTransition):
+        cluster.call(control_rollout(cluster.env, "web", command))
+
+
 nodes = st.sampled_from(NODES)
 steps = st.one_of(
     st.builds(scale, st.integers(0, 7)),
@@ -91,6 +98,7 @@ steps = st.one_of(
     st.builds(partial, st.just(Operator.reconnect), node_id=nodes),
     st.just(partial(Operator.replace_leader, after_s=1, from_snapshot=False)),
     st.just(Operator.fail_starting_tasks),
+    st.builds(partial, st.just(steer), st.sampled_from(RolloutCommand)),
 )
 
 

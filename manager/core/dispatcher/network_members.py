@@ -99,7 +99,7 @@ def build_overlay_service(
     if service is None or service.is_removed:
         return None
     if side:
-        return _build_side_service(view, network, service, endpoint_id)
+        return None if network.spec.Ingress else _build_side(view, service, endpoint_id, tasks)
     targets = compute_target_weights(view, service, tasks)
     addresses = group_vip_addresses(service.endpoint.VirtualIPs).get(network.id, ())
     route = build_route(view, service, network, targets)
@@ -119,15 +119,14 @@ def build_overlay_service(
     )
 
 
-def _build_side_service(
-    view: View, network: Network, service: Service, endpoint_id: str
+def _build_side(
+    view: View, service: Service, endpoint_id: str, targets: list[Task]
 ) -> OverlayService | None:
     """Return a DNS-only service that resolves to the canary or the stable tasks."""
-    name, tasks = get_side_name_and_tasks(view, service, split_side_id(endpoint_id)[1])
-    targets = {t.id: 1 for t in tasks if is_target_of(view, t, service.id, network.id)}
-    if not targets or network.spec.Ingress:
+    name, tasks = get_side_name_and_tasks(view, service, split_side_id(endpoint_id)[1], targets)
+    if not tasks:
         return None
-    return OverlayService(id=endpoint_id, names=(name,), targets=targets)
+    return OverlayService(id=endpoint_id, names=(name,), targets={task.id: 1 for task in tasks})
 
 
 def _build_member(

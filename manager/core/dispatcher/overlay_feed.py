@@ -56,7 +56,9 @@ class Feed:
             if self._put_member(member_id, member):
                 changed.members.add(member_id)
         for service_id, service in current.services.items():
-            if self._put_service(service_id, service):
+            if weights := self._find_target_delta(service):
+                changed.targets[service_id] = self._put_targets(service_id, weights)
+            elif self._put_service(service_id, service):
                 changed.services.add(service_id)
         for service_id, weights in current.targets.items():
             if task_ids := self._put_targets(service_id, weights):
@@ -108,6 +110,17 @@ class Feed:
             self.services[service_id] = replace(service, targets={})
             self.targets[service_id] = dict(service.targets)
         return old != (self.services.get(service_id), self.targets.get(service_id))
+
+    def _find_target_delta(self, service: OverlayService | None) -> dict[str, int]:
+        """Return the weights of a service's added and removed targets, if that is its only change.
+
+        A target without traffic has the weight 0, which a delta cannot tell from a removal.
+        """
+        if service is None or replace(service, targets={}) != self.services.get(service.id):
+            return {}
+        difference = self.targets[service.id].items() ^ service.targets.items()
+        weights = {id_: service.targets.get(id_, 0) for id_, weight in difference if weight}
+        return weights if len(weights) == len(difference) else {}
 
     def _put_targets(self, service_id: str, weights: Mapping[str, int]) -> set[str]:
         targets = self.targets[service_id]

@@ -5,7 +5,7 @@ has the *node members*: the nodes' ingress sandboxes and HTTP gateways. They onl
 tasks, so a node needs the node members of other nodes only once it has a task on the network.
 
 A rollout's canary weight is sent to nodes here, as target weights. During a rollout, any change
-resends the whole service with its canary and stable sides, because all weights change together.
+reads the whole service with its canary and stable sides, because all weights may change together.
 """
 
 from __future__ import annotations
@@ -26,9 +26,12 @@ from manager.core.dispatcher.overlay_feed import CurrentValues, Feed
 from manager.core.dispatcher.overlays import DirtySet
 from manager.core.network_keys import is_encrypted
 from manager.core.objects.network import Network
+from manager.core.objects.task import Task
 from manager.core.rollout.changes import active_rollout
-from manager.core.rollout.traffic import side_ids
+from manager.core.rollout.traffic import side_ids, split_side_id
 from manager.core.store.query import View
+
+_TASKS_PER_STEP = 100
 
 
 class NetworkFeeds:
@@ -156,16 +159,27 @@ def _read_services(
         else:
             current.targets[service_id] = weights
             dirty.members.update(id_ for id_ in weights if id_ not in feed.members)
-    for service_id in whole_ids:
-        tasks = []
-        for task in map(view.tasks.require, sorted(view.tasks.list_ids(service=service_id))):
-            if is_target_of(view, task, service_id, network.id):
-                tasks.append(task)
-            yield
-        service = build_overlay_service(view, network, service_id, tasks)
-        current.services[service_id] = service
+    targets: dict[str, list[Task]] = {}  # a service shares them with its sides
+    for endpoint_id in whole_ids:
+        service_id, _ = split_side_id(endpoint_id)
+        if service_id not in targets:
+            targets[service_id] = []
+            yield from _read_targets(view, network, service_id, targets[service_id])
+        service = build_overlay_service(view, network, endpoint_id, targets[service_id])
+        current.services[endpoint_id] = service
         if service is not None:
             dirty.members.update(id_ for id_ in service.targets if id_ not in feed.members)
+        yield
+
+
+def _read_targets(
+    view: View, network: Network, service_id: str, targets: list[Task]
+) -> Iterator[None]:
+    """Append a service's targets on a network to `targets`, by id."""
+    task_ids = sorted(view.tasks.list_ids(service=service_id))
+    for start in range(0, len(task_ids), _TASKS_PER_STEP):
+        tasks = map(view.tasks.require, task_ids[start : start + _TASKS_PER_STEP])
+        targets += (task for task in tasks if is_target_of(view, task, service_id, network.id))
         yield
 
 

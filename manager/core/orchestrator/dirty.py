@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from msgspec.structs import replace
 
 from api.publish_address import LABEL as ADDRESS_LABEL
@@ -85,6 +87,37 @@ def is_canary_task(
     if stable is None or not has_older_versions(service, task):
         return False
     return differs_beyond_versions(service.spec, stable)
+
+
+class SideClassifier:
+    """Applies `is_canary_task` to many tasks. Most of them share the objects that it compares."""
+
+    def __init__(
+        self, service: Service, stable: ServiceSpec | None, get_node: Callable[[str], Node | None]
+    ) -> None:
+        self._service = service
+        self._stable = stable
+        self._get_node = get_node
+        self._placement = service.spec.TaskTemplate.Placement
+        # Each result keeps its task, so that no other object gets an id of the key.
+        self._results: dict[tuple[object, ...], tuple[bool, Task]] = {}
+
+    def is_canary(self, task: Task) -> bool:
+        """Return whether a task is a canary task."""
+        key = (
+            task.spec_version,
+            id(task.spec),
+            id(task.service_labels),
+            id(task.endpoint),
+            bool(task.networks) or task.status.State is TaskState.NEW,
+            task.spec.Placement == self._placement or task.node_id,
+        )
+        result = self._results.get(key)
+        if result is None:
+            node = self._get_node(task.node_id)
+            is_canary = is_canary_task(self._service, self._stable, task, node)
+            result = self._results[key] = is_canary, task
+        return result[0]
 
 
 def has_older_versions(service: Service, task: Task) -> bool:

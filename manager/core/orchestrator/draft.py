@@ -25,7 +25,7 @@ from manager.core.orchestrator.actions import (
     ReloadTask,
     SetDesiredState,
 )
-from manager.core.orchestrator.dirty import is_canary_task
+from manager.core.orchestrator.dirty import SideClassifier
 from manager.core.orchestrator.new_task import new_task
 from manager.core.orchestrator.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
 from manager.core.orchestrator.view import NewId, ServiceView, is_up
@@ -44,6 +44,11 @@ def get_slot_key(task: Task) -> SlotKey:
 def slot_order(key: SlotKey) -> tuple[int, str]:
     """Return a sort key for slots: by number, or by node."""
     return (key, "") if isinstance(key, int) else (0, key)
+
+
+def task_order(task: Task) -> tuple[int, int, str]:
+    """Return a sort key for a slot's tasks: oldest first."""
+    return task.meta.created_ns, task.meta.version_index, task.id
 
 
 class ServiceDraft:
@@ -141,10 +146,13 @@ class ServiceDraft:
 
     def service_for(self, task: Task) -> Service:
         """Return the version of the service that a task belongs to: current or stable."""
-        stable, node = self.view.stable, self.nodes.get(task.node_id)
-        if stable is None or is_canary_task(self.service, stable.spec, task, node):
-            return self.service
-        return stable
+        stable = self.view.stable
+        return self.service if stable is None or self._sides.is_canary(task) else stable
+
+    @cached_property
+    def _sides(self) -> SideClassifier:
+        stable = self.view.stable
+        return SideClassifier(self.service, stable.spec if stable else None, self.nodes.get)
 
     def split_by_side(self, tasks: list[Task]) -> list[list[Task]]:
         """Split a slot's tasks into [stable, canary]; return [tasks] outside of a rollout."""
@@ -265,5 +273,5 @@ def _group_by_slot(tasks: Iterable[Task]) -> dict[SlotKey, list[Task]]:
         slots.setdefault(get_slot_key(task), []).append(task)
     for slot in slots.values():
         if len(slot) > 1:
-            slot.sort(key=lambda task: (task.meta.created_ns, task.meta.version_index, task.id))
+            slot.sort(key=task_order)
     return slots

@@ -23,6 +23,7 @@ class OmittedSlots:
     starting:  the filled slots whose task does not run yet.
     outdated:  the filled slots that wait for their turn in an update.
     updated:   the filled slots with which the current update has finished.
+    canaries:  the filled slots that have a runnable canary task, usually beside a stable task.
     missing:   the eligible nodes that have no task of a global service.
 
     A slot that is in none of these is vacant.
@@ -35,6 +36,7 @@ class OmittedSlots:
         self.starting: set[SlotKey] = set()
         self.outdated: set[SlotKey] = set()
         self.updated: set[SlotKey] = set()
+        self.canaries: set[SlotKey] = set()
         self.missing: set[SlotKey] = set()
 
     def include(self, keys: Iterable[SlotKey]) -> list[Task]:
@@ -54,3 +56,4 @@ class OmittedSlots:
             self.starting.discard(key)
             self.outdated.discard(key)
             self.updated.discard(key)
+            self.canaries.discard(key)

@@ -84,6 +84,7 @@ def _sort_for_removal(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) ->
     if is_stateful(draft.service.spec):
         return keys[::-1]
     canary_keys = {key for key, tasks in filled.items() if draft.has_canary(tasks)}
+    canary_keys |= draft.omitted.canaries
     ranks: dict[str, int] = {}
     idle, ranked = [], []
     for key in keys:

@@ -20,17 +20,24 @@ def roll_out(draft: ServiceDraft) -> None:
     rollout = draft.view.rollout
     assert rollout is not None, "a service with a stable spec must have a rollout"
     slots = {key: tasks for key, tasks in draft.slots().items() if is_filled(draft, tasks)}
+    canary_keys = {key for key, tasks in slots.items() if draft.has_canary(tasks)}
     count = desired_canaries(rollout, get_replicas(draft.service.spec))
-    slot_keys = sorted(slots, key=lambda key: (not draft.has_canary(slots[key]), slot_order(key)))
-    for key in slot_keys[:count]:
-        canaries = draft.canary_tasks(slots[key])
-        has_runnable_canary = any(map(draft.is_runnable, canaries))
-        if not has_runnable_canary and not (
-            canaries and _has_finished_in_attempt(draft, canaries[-1], rollout.attempt_started_ns)
-        ):
-            draft.create(draft.target_state, slot=int(key), version=draft.service)
+    missing_count = count - len(canary_keys) - len(draft.omitted.canaries)
+    if missing_count <= 0:
+        return
+    other_keys = (slots.keys() | draft.omitted.filled.keys()) - canary_keys - draft.omitted.canaries
+    due_keys = (
+        key
+        for key in sorted(other_keys, key=slot_order)[:missing_count]
+        if not has_finished_canary(draft, slots.get(key, []), rollout.attempt_started_ns)
+    )
+    for key in draft.include_batch(due_keys):
+        draft.create(draft.target_state, slot=int(key), version=draft.service)
 
 
-def _has_finished_in_attempt(draft: ServiceDraft, task: Task, since_ns: int) -> bool:
-    """Return whether a canary task ended in this attempt, and will not be restarted."""
-    return task.ended_ns >= since_ns and is_finished(task, draft.now_ns)
+def has_finished_canary(draft: ServiceDraft, tasks: list[Task], since_ns: int = 0) -> bool:
+    """Return whether a slot's last canary task has ended since then, and will not be restarted."""
+    return any(
+        task.ended_ns >= since_ns and is_finished(task, draft.now_ns)
+        for task in draft.canary_tasks(tasks)[-1:]
+    )

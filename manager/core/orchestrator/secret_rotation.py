@@ -25,6 +25,13 @@ def rotate_rollout_tasks(draft: ServiceDraft) -> None:
         _rotate_side(draft, side)
 
 
+def holds_rotation(draft: ServiceDraft, tasks: list[Task]) -> bool:
+    """Return whether one side of an up-to-date slot keeps its place in a batch."""
+    if not tasks or (tasks[-1].reload is None and not tasks[-1].attempt):
+        return False
+    return holds_batch(draft, tasks, update_policy(draft.service.spec, is_rollback=False))
+
+
 def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
     policy = update_policy(draft.service.spec, is_rollback=False)
     busy_count = 0
@@ -34,7 +41,7 @@ def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
         outdated = [task for task in runnable if _is_outdated(draft, task)]
         current = [task for task in runnable if task not in outdated]
         if not outdated:
-            busy_count += holds_batch(draft, tasks, policy)
+            busy_count += holds_rotation(draft, tasks)
         elif any(task.status.State is TaskState.RUNNING for task in current):
             for task in outdated:
                 draft.set_desired_state(task, TaskState.SHUTDOWN)

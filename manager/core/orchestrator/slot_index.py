@@ -14,33 +14,40 @@ from collections.abc import Callable, Iterable, Mapping
 
 from msgspec.structs import replace
 
+from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import needs_update
-from manager.core.orchestrator.draft import ServiceDraft, get_slot_key
+from manager.core.orchestrator.draft import ServiceDraft, get_slot_key, task_order
 from manager.core.orchestrator.ending_leases import has_ending_lease
 from manager.core.orchestrator.global_ import meets_constraints
 from manager.core.orchestrator.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
 from manager.core.orchestrator.restart import is_finished
+from manager.core.orchestrator.roll_out import has_finished_canary
+from manager.core.orchestrator.secret_rotation import holds_rotation
 from manager.core.orchestrator.updater import RunningUpdate, get_running_update
 from manager.core.orchestrator.view import ServiceView, is_schedulable, may_keep_tasks
 from manager.drain.core.lifecycle import is_healthy
 
 
 class SlotIndex:
-    """The classified slots of a replicated or global service that is in no rollout.
+    """The classified slots of a replicated service, or of a global service outside of a rollout.
 
     The owner records each change of a task, adds the slots on changed nodes to `changed`, and
     starts a new index when `is_valid_for` fails.
     """
 
-    def __init__(self, service: Service, keys: Iterable[SlotKey]) -> None:
+    def __init__(
+        self, service: Service, keys: Iterable[SlotKey], stable: Service | None = None
+    ) -> None:
+        """Create an index. During a rollout, `stable` is the service with its stable spec."""
         self.changed = set(keys)
+        self._stable = stable
         self._spec = service.spec
         self._is_removed = service.is_removed
-        self._update = get_running_update(service)
+        self._update = None if stable else get_running_update(service)
         self._omitted = OmittedSlots()
         self._is_in_use = False
 
@@ -49,13 +56,13 @@ class SlotIndex:
         """Whether an update of the service is running."""
         return self._update is not None
 
-    def is_valid_for(self, service: Service) -> bool:
+    def is_valid_for(self, service: Service, stable: Service | None = None) -> bool:
         """Return whether the classes hold for a version of the service; scaling keeps them."""
-        if service.is_removed is not self._is_removed:
+        if service.is_removed is not self._is_removed or not _is_scaled(self._spec, service.spec):
             return False
-        spec = service.spec
-        has_same_spec = spec is self._spec or replace(spec, Mode=self._spec.Mode) == self._spec
-        return has_same_spec and get_running_update(service) == self._update
+        if stable and self._stable:
+            return _is_scaled(self._stable.spec, stable.spec)
+        return stable is self._stable and get_running_update(service) == self._update
 
     def record(self, old: Task | None, task: Task) -> bool:
         """Record a task's change; return whether it only continues an omitted slot's start.
@@ -66,6 +73,7 @@ class SlotIndex:
         is_progress = (
             old is not None
             and old is not task
+            and self._stable is None
             and key in self._omitted.starting
             and key not in self.changed
             and task.desired_state is TaskState.RUNNING
@@ -94,7 +102,8 @@ class SlotIndex:
         if self._is_in_use:
             self.changed |= omitted.included
         omitted.load = load
-        draft = ServiceDraft(ServiceView(service=service, nodes=nodes), now_ns, str)
+        view = ServiceView(service=service, nodes=nodes, stable=self._stable)
+        draft = ServiceDraft(view, now_ns, str)
         for _ in range(min(len(self.changed), MAX_SLOTS_PER_PASS)):
             key = self.changed.pop()
             omitted.forget(key)
@@ -107,16 +116,22 @@ class SlotIndex:
         return omitted
 
 
+def _is_scaled(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Return whether two specs differ at most in the number of replicas."""
+    return new is old or replace(new, Mode=old.Mode) == old
+
+
 def _try_omit(
     draft: ServiceDraft, update: RunningUpdate | None, omitted: OmittedSlots, key: SlotKey
 ) -> bool:
     """Record a slot as omitted, unless it is active; return whether it was omitted."""
     tasks = omitted.load(key)
     updated = None if update is None else update.find_task(draft, tasks)
-    if update is not None and updated is not None and not update.has_passed(draft, updated):
+    is_monitored = update and updated and not update.has_passed(draft, updated)
+    if is_monitored or any(task.ending_task_id for task in tasks):
         return False
-    if any(task.ending_task_id for task in tasks):
-        return False
+    if draft.view.stable is not None:
+        return _try_omit_in_rollout(draft, omitted, key, tasks)
     runnable = [task for task in tasks if draft.is_runnable(task)]
     if not runnable:
         return _try_omit_empty(draft, omitted, key, tasks)
@@ -134,6 +149,39 @@ def _try_omit(
         omitted.updated.add(key)
     omitted.filled[key] = task.node_id if is_running else ""
     return True
+
+
+def _try_omit_in_rollout(
+    draft: ServiceDraft, omitted: OmittedSlots, key: SlotKey, tasks: list[Task]
+) -> bool:
+    """Omit a slot if each side has at most one runnable task, which is current and undisturbed."""
+    tasks = sorted(tasks, key=task_order)
+    stable_side, canary_side = draft.split_by_side(tasks)
+    if not (_is_side_settled(draft, stable_side) and _is_side_settled(draft, canary_side)):
+        return False
+    runnable = [task for task in tasks if draft.is_runnable(task)]
+    if not runnable:
+        return _try_omit_empty(draft, omitted, key, tasks)
+    if any(map(draft.is_runnable, canary_side)):
+        omitted.canaries.add(key)
+    elif has_finished_canary(draft, canary_side):
+        return False
+    node_ids = [task.node_id for task in runnable if task.status.State is TaskState.RUNNING]
+    if len(node_ids) < len(runnable):
+        omitted.starting.add(key)
+    omitted.filled[key] = node_ids[0] if node_ids else ""
+    return True
+
+
+def _is_side_settled(draft: ServiceDraft, tasks: list[Task]) -> bool:
+    runnable = [task for task in tasks if draft.is_runnable(task)]
+    if len(runnable) > 1 or holds_rotation(draft, tasks):
+        return False
+    return all(
+        _is_undisturbed(draft, task)
+        and not needs_update(draft.service_for(task), task, draft.nodes.get(task.node_id))
+        for task in runnable
+    )
 
 
 def _try_omit_empty(

@@ -6,7 +6,7 @@ the canary weight in percent.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
@@ -19,7 +19,7 @@ from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Analysis, Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.dirty import is_canary_task, is_dirty
+from manager.core.orchestrator.dirty import SideClassifier, is_dirty
 from manager.core.revisions import record_revision, revisions_of
 from manager.core.rollout.history import with_result
 from manager.core.rollout.machine import Verdict, apply_analysis
@@ -37,6 +37,8 @@ from manager.secrets.reload.core.eligibility import is_reload
 from process.times import to_api_time
 
 _FULL_SHARE = 100
+# An entry of the log has room for about 12,000 stops. The orchestrator stops the remaining tasks.
+_MAX_STOPS_PER_ENTRY = 5000
 _STACK_IMAGE_LABEL = "com.docker.stack.image"
 
 
@@ -249,9 +251,9 @@ def _stop_discarded_tasks(
             if is_immediate
             else []
         )
-    for task in tasks:
-        if task.desired_state < TaskState.SHUTDOWN:
-            tx.tasks.update(replace(task, desired_state=TaskState.SHUTDOWN))
+    runnable = [task for task in tasks if task.desired_state < TaskState.SHUTDOWN]
+    for task in runnable[:_MAX_STOPS_PER_ENTRY]:
+        tx.tasks.update(replace(task, desired_state=TaskState.SHUTDOWN))
 
 
 def _is_replaceable(tx: Transaction, stable: Service, task: Task) -> bool:
@@ -262,16 +264,16 @@ def _is_replaceable(tx: Transaction, stable: Service, task: Task) -> bool:
 
 
 def split_canary_and_stable(
-    view: View | Transaction, service: Service
+    view: View | Transaction, service: Service, tasks: Iterable[Task] | None = None
 ) -> tuple[list[Task], list[Task]]:
-    """Return the service's canary tasks and its stable tasks."""
+    """Return the canary tasks and the stable tasks, among `tasks` or all of the service's."""
     canary_tasks: list[Task] = []
     stable_tasks: list[Task] = []
     rollout = active_rollout(view, service.id)
     stable = None if rollout is None else _get_revision(view, service, rollout.stable).spec
-    for task in view.tasks.by(service=service.id):
-        node = view.nodes.get(task.node_id)
-        (canary_tasks if is_canary_task(service, stable, task, node) else stable_tasks).append(task)
+    is_canary = SideClassifier(service, stable, view.nodes.get).is_canary
+    for task in view.tasks.by(service=service.id) if tasks is None else tasks:
+        (canary_tasks if is_canary(task) else stable_tasks).append(task)
     return canary_tasks, stable_tasks
 
 

@@ -27,10 +27,9 @@ def compute_target_weights(
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return {task.id: 1 for task in targets}
-    canary_tasks, _ = split_canary_and_stable(view, service)
+    canary_tasks, stable_tasks = split_canary_and_stable(view, service, targets)
     canary_ids = {task.id for task in canary_tasks}
-    canary_count = sum(task.id in canary_ids for task in targets)
-    stable_count = len(targets) - canary_count
+    canary_count, stable_count = len(canary_tasks), len(stable_tasks)
     canary_weight, stable_weight = compute_side_weights(
         effective_share(rollout, stable_count), canary_count, stable_count
     )
@@ -56,12 +55,14 @@ def split_side_id(endpoint_id: str) -> tuple[str, str]:
     return service_id, side
 
 
-def get_side_name_and_tasks(view: View, service: Service, side: str) -> tuple[str, list[Task]]:
-    """Return a side's DNS name and its tasks; ("", []) outside of a rollout."""
+def get_side_name_and_tasks(
+    view: View, service: Service, side: str, tasks: Collection[Task]
+) -> tuple[str, list[Task]]:
+    """Return a side's DNS name and its tasks among `tasks`; ("", []) outside of a rollout."""
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return "", []
-    canary_tasks, stable_tasks = split_canary_and_stable(view, service)
+    canary_tasks, stable_tasks = split_canary_and_stable(view, service, tasks)
     return (
         f"{service.spec.Name}-{_side_suffix(rollout, side)}",
         canary_tasks if side == _CANARY else stable_tasks,
