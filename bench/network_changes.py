@@ -119,7 +119,7 @@ class _Run:
         session_id = await sessions.register("n0", registration)
         loop = OverlayLoop(self._cluster.store, SystemClock(), sessions)
         loop_task = asyncio.ensure_future(loop.run())
-        updates = loop.changes("n0", session_id)
+        updates = aiter(loop.changes("n0", session_id))
         try:
             await self._deliver_updates(updates, _TASKS_PER_SERVICE)
             for number in range(_CONTAINERS):

@@ -68,6 +68,16 @@ class Call(Http2Stream, ABC):
             await self._reader
         return message
 
+    def _try_write(self, data: bytes) -> bool:
+        """Send a small packed message if that needs no wait; return whether it was sent."""
+        http2 = self.connection.http2
+        limit_bytes = min(http2.get_send_window(self), _SMALL_MESSAGE_BYTES)
+        if len(data) > limit_bytes or self.connection.unsent_bytes >= _BACKLOG_BYTES:
+            return False
+        http2.send_data(self, data)
+        self.connection.schedule_flush()
+        return True
+
     async def _write_data(self, data: bytes, *, is_last: bool = False) -> None:
         """Send a packed message, waiting while the peer is slow. Drop it if the call has ended."""
         connection, http2 = self.connection, self.connection.http2

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, Generic, TypeVar
 from process.notifier import Notifier
 from transport.core.frames import Http2Error
 from transport.core.http2 import Http2Connection
-from transport.tcp_info import is_host_silent, measure_ack_age_s
+from transport.tcp_info import has_unread_input, is_host_silent, measure_ack_age_s
 
 if TYPE_CHECKING:
     from transport.call import Call
@@ -40,6 +40,7 @@ class Connection(ABC, Generic[CallT]):
 
     __slots__ = (
         "_is_flush_scheduled",
+        "_is_reading",
         "_is_socket_full",
         "_last_read_s",
         "_ping_sent_s",
@@ -56,7 +57,7 @@ class Connection(ABC, Generic[CallT]):
         self.socket = tls_socket
         self.http2 = http2
         self.loop = asyncio.get_running_loop()
-        self.is_closed = self._is_flush_scheduled = self._is_socket_full = False
+        self.is_closed = self._is_flush_scheduled = self._is_reading = self._is_socket_full = False
         self._unsent: bytes | memoryview = b""
         self._writable: Notifier | None = None
         self._last_read_s = time.monotonic()
@@ -98,8 +99,8 @@ class Connection(ABC, Generic[CallT]):
             self._writable.notify()
 
     def schedule_flush(self) -> None:
-        """Send the output in the next turn of the event loop, with the output of other calls."""
-        if not self._is_flush_scheduled:
+        """Send the output with that of other calls: after the current read, or in the next turn."""
+        if not self._is_flush_scheduled and not self._is_reading:
             self._is_flush_scheduled = True
             self.loop.call_soon(self.flush)
 
@@ -143,14 +144,15 @@ class Connection(ABC, Generic[CallT]):
         self._is_socket_full = is_full
 
     def _read(self) -> None:
-        """Process records until the socket is empty, or this connection has had its turn."""
+        """Process records until the socket seems empty, or this connection has had its turn."""
         turn_end_s = time.monotonic() + _READ_TURN_S
+        self._is_reading = True
         try:
             while data := self.socket.read(_RECORD_BYTES):
                 self._last_read_s, self._ping_sent_s = time.monotonic(), None
                 for call in self.http2.receive(data, self._last_read_s):
                     call.on_change()
-                if self._last_read_s > turn_end_s:
+                if self._last_read_s > turn_end_s or self._is_drained():
                     break
             else:
                 self.close("the peer closed the connection")
@@ -160,6 +162,8 @@ class Connection(ABC, Generic[CallT]):
             self.close(describe_os_error(error))
         except Http2Error as error:
             self.on_violation(error)
+        finally:
+            self._is_reading = False
         if self.is_closed:
             return
         if self.http2.output_bytes:
@@ -168,6 +172,10 @@ class Connection(ABC, Generic[CallT]):
                 self.close("the peer does not read")
         self.wake_writers()
         self.on_received()
+
+    def _is_drained(self) -> bool:
+        """Return whether no input waits. That is much cheaper to ask than to learn by a read."""
+        return self.is_closed or not has_unread_input(self.socket)
 
     def on_violation(self, error: Http2Error) -> None:
         """Tell the peer which rule it broke, and close the connection."""

@@ -1,22 +1,30 @@
-"""A gRPC server over TLS. Each call runs its handler in a task, which ends with the call.
+"""A gRPC server over TLS.
 
-A handler takes the request, or an async iterator of requests, and the `ServerCall`. It returns the
-response, or is an async generator of responses. A SkepError becomes the call's status.
+A handler takes the request, or an async iterator of requests, and the `ServerCall`. It returns one
+response or a `FeedResponse`, or is an async generator of responses. A SkepError becomes the call's
+status. An async handler runs in a task, which ends with the call. A plain function with one request
+runs as soon as that is read, and costs much less.
 """
 
 from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
-from typing import Any, Final
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import aclosing, asynccontextmanager, suppress
+from contextvars import Context, copy_context
+from dataclasses import dataclass
+from inspect import isasyncgenfunction, iscoroutinefunction
+from types import AsyncGeneratorType
+from typing import Any, Final, Generic, TypeVar
 
 import structlog
 from google.protobuf.message import DecodeError
 
 from api.errors import Expired, Internal, InvalidArgument, SkepError, Unavailable, Unsupported
+from process.feed import Feed
 from process.notifier import Notifier
+from process.time_slice import TimeSlice
 from transport.call import Call
 from transport.connection import Connection
 from transport.core.frames import ErrorCode, Http2Error
@@ -41,6 +49,7 @@ _PING_TIMEOUT_S: Final = 1.2
 _MAX_PINGS_PER_S: Final = 200
 _CLEAN_UP_TIMEOUT_S: Final = 2.0
 
+T = TypeVar("T")
 Handler = Callable[[Any, "ServerCall"], Any]
 
 
@@ -48,7 +57,7 @@ class RpcServer:
     """Serves methods to the clients that the TLS context accepts.
 
     get_context:  returns the TLS configuration for a new connection.
-    authorize:    runs in a call's task before the request is read; a SkepError refuses the call.
+    authorize:    runs in a call's context before the request is read; a SkepError refuses the call.
     on_handshake_wait:  receives the seconds that TLS handshakes have waited for this server.
     """
 
@@ -59,7 +68,8 @@ class RpcServer:
         on_handshake_wait: Callable[[float], None] = lambda _wait_s: None,
     ) -> None:
         self.authorize = authorize
-        self.handlers: dict[str, tuple[RpcMethod, Handler]] = {}
+        # By path: the method, its handler, and whether the handler needs a task.
+        self.handlers: dict[str, tuple[RpcMethod, Handler, bool]] = {}
         self.connections: set[ServerConnection] = set()
         self._get_context = get_context
         self._on_handshake_wait = on_handshake_wait
@@ -68,7 +78,8 @@ class RpcServer:
 
     def add_method(self, method: RpcMethod, handler: Handler) -> None:
         """Serve one method."""
-        self.handlers[method.path] = (method, handler)
+        is_async = iscoroutinefunction(handler) or isasyncgenfunction(handler)
+        self.handlers[method.path] = (method, handler, is_async or method.has_request_stream)
 
     def add_service(self, service: str, servicer: object) -> None:
         """Serve a service such as `skep.v1.Raft` with the servicer's methods of the same names."""
@@ -164,10 +175,21 @@ class ServerConnection(Connection["ServerCall"]):
         return ServerCall(self)
 
 
-class ServerCall(Call):
-    """A call at the server, and the async iterator of its requests."""
+@dataclass(frozen=True, slots=True)
+class FeedResponse(Generic[T]):
+    """A handler's result that keeps the call open, and sends each value of a feed as messages."""
 
-    __slots__ = ("_has_sent_headers", "_method", "_task")
+    feed: Feed[T]
+    encode: Callable[[T], Iterable[Any]]
+
+
+class ServerCall(Call):
+    """A call at the server, and the async iterator of its requests.
+
+    It has a task only while its handler awaits something, or its feed has values to send.
+    """
+
+    __slots__ = ("_has_sent_headers", "_is_started", "_method", "_source", "_task")
 
     connection: ServerConnection
     _method: RpcMethod
@@ -176,7 +198,8 @@ class ServerCall(Call):
         super().__init__()
         self.connection = connection
         self._task: asyncio.Task[None] | None = None
-        self._has_sent_headers = False
+        self._source: FeedResponse[Any] | None = None
+        self._has_sent_headers = self._is_started = False
 
     @property
     def path(self) -> str:
@@ -195,72 +218,129 @@ class ServerCall(Call):
         """Start the handler, wake it, or cancel it if the stream was reset."""
         if self.reset_code is not None:
             self._cancel()
-        elif self._task is None:
-            self._task = self.connection.loop.create_task(self._run(), name="rpc")
-            self.connection.server.supervise(self._task)
-        else:
+        elif self._is_started:
             self._wake_reader()
+        else:
+            try:
+                copy_context().run(self._start)
+            except Exception as error:
+                self._fail(error)
 
     def on_connection_lost(self, reason: str) -> None:
         """Cancel the handler."""
         del reason
         self._cancel()
 
-    async def _run(self) -> None:
-        try:
-            await self._run_handler()
-        except SkepError as error:
-            # A stored error and its traceback form a cycle, which would keep the connection.
-            self._finish(error.with_traceback(None))
-        except DecodeError:
-            self._finish(InvalidArgument(f"a request of {self.path} is malformed"))
-        except asyncio.CancelledError:
-            self._finish(Unavailable("the manager cancelled the call; try again"))
-            raise
-        except Exception:
-            log.exception("rpc.failed", method=self.path)
-            self._finish(Internal(f"{self.path} failed; see the manager's log"))
-        else:
-            self._finish(None)
-        finally:
-            self._task = None
-
-    async def _run_handler(self) -> None:
+    def _start(self) -> None:
+        """Run the handler, unless its one request has yet to arrive."""
         server = self.connection.server
         if (entry := server.handlers.get(self.path)) is None:
             raise Unsupported(f"the manager has no method {self.path[:100]!r}")
-        self._method, handler = entry
+        self._method, handler, needs_task = entry
+        # Again for a late request: the client chooses the delay, and may have lost its rights.
         server.authorize(self)
-        if self.headers and (timeout := self.headers.get("grpc-timeout")):
-            self._timer = self.connection.loop.call_later(parse_timeout(timeout), self._expire)
-        result = handler(self if self._method.has_request_stream else await self._read(), self)
-        if not self._method.has_response_stream:
-            await self._send(await result)
+        timeout = self.headers and self.headers.get("grpc-timeout")
+        timeout_s = parse_timeout(timeout) if timeout else None
+        if (request := self._take_request()) is not None:
+            self._is_started = True
+            if needs_task:
+                self._start_task(self._run_handler, handler, request)
+            else:
+                self._respond(handler(request, self))
+        if timeout_s is not None and self._timer is None and self._failure is None:
+            self._timer = self.connection.loop.call_later(timeout_s, self._expire)
+
+    def _take_request(self) -> Any:
+        """Return the handler's first argument; None if it is incomplete."""
+        if self._method.has_request_stream:
+            return self
+        if (message := self._take_message()) is not None:
+            return self._method.decode_request(message)
+        if not self.is_remote_closed:
+            return None
+        if self.received:
+            raise Internal("the stream ended within a message")
+        raise InvalidArgument(f"the call of {self.path} has no request")
+
+    def _respond(self, result: Any) -> None:
+        """Send the result of a plain function, without a task if there is room for it."""
+        if isinstance(result, FeedResponse):
+            self._follow(result)
+            self._on_feed_woken()
             return
+        data = self._pack(result)
+        if self._try_write(data):
+            self._finish(None)
+        else:
+            self._start_task(self._write_data, data)
+
+    async def _run_handler(self, handler: Handler, request: Any) -> None:
+        result = handler(request, self)
+        if isinstance(result, AsyncGeneratorType):
+            async with aclosing(result):
+                async for response in result:
+                    await self._write_data(self._pack(response))
+                    del response  # the stream may now be idle for days
+        elif isinstance(result := await result, FeedResponse):
+            self._follow(result)
+            await self._send_feed(result)
+        else:
+            await self._write_data(self._pack(result))
+
+    def _follow(self, source: FeedResponse[Any]) -> None:
+        self._source = source
+        source.feed.on_wake = self._on_feed_woken
+
+    def _on_feed_woken(self) -> None:
+        if self._task is None:
+            # The task must not inherit the variables of the code that woke the feed.
+            Context().run(self._start_task, self._send_feed, self._source)
+
+    async def _send_feed(self, source: FeedResponse[Any]) -> None:
+        time_slice = TimeSlice()
+        for value in source.feed.read():
+            for response in source.encode(value):
+                await self._write_data(self._pack(response))
+                await time_slice.yield_if_over()
+
+    def _start_task(self, work: Callable[..., Awaitable[None]], *arguments: Any) -> None:
+        self._task = self.connection.loop.create_task(self._run(work, arguments), name="rpc")
+        self.connection.server.supervise(self._task)
+
+    async def _run(self, work: Callable[..., Awaitable[None]], arguments: tuple[Any, ...]) -> None:
+        """Do a part of the call, and then end the call unless it follows a feed."""
         try:
-            async for response in result:
-                await self._send(response)
-                del response  # the stream may now be idle for days
+            await work(*arguments)
+        except asyncio.CancelledError:
+            self._finish(Unavailable("the manager cancelled the call; try again"))
+            raise
+        except Exception as error:
+            self._fail(error)
+        else:
+            if self._source is None:
+                self._finish(None)
         finally:
-            await result.aclose()
+            self._task = None
 
-    async def _read(self) -> Any:
-        """Return the request of a method that takes exactly one."""
-        if (message := self._take_message()) is None:
-            if (message := await self._read_message()) is None:
-                raise InvalidArgument(f"the call of {self.path} has no request")
-            # The client chooses the delay, and may have lost its rights meanwhile.
-            self.connection.server.authorize(self)
-        return self._method.decode_request(message)
-
-    async def _send(self, response: Any) -> None:
+    def _pack(self, response: Any) -> bytes:
+        """Return the data of a response, and send the headers that precede the first."""
         data = pack_message(self._method.encode_response(response))
         if self._failure is not None:
             raise self._failure
         if not self._has_sent_headers:
             self._has_sent_headers = True
             self.connection.http2.send_headers(self, RESPONSE_HEADERS)
-        await self._write_data(data)
+        return data
+
+    def _fail(self, error: Exception) -> None:
+        if isinstance(error, SkepError):
+            # A stored error and its traceback form a cycle, which would keep the connection.
+            self._finish(error.with_traceback(None))
+        elif isinstance(error, DecodeError):
+            self._finish(InvalidArgument(f"a request of {self.path} is malformed"))
+        else:
+            log.error("rpc.failed", method=self.path, exc_info=error)
+            self._finish(Internal(f"{self.path} failed; see the manager's log"))
 
     def _finish(self, error: SkepError | None) -> None:
         """Send the status, unless the call has ended."""
@@ -282,3 +362,10 @@ class ServerCall(Call):
         if task is not None:
             task.cancel()
         self._end(asyncio.CancelledError())
+
+    def _end(self, failure: BaseException | None) -> None:
+        super()._end(failure)
+        source, self._source = self._source, None
+        if source is not None:
+            source.feed.on_wake = None
+            source.feed.release()

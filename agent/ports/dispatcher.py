@@ -55,6 +55,7 @@ class SessionMessage:
     trust_policy: bytes = b""  # in JSON
     has_access_policy: bool = False
     reconnect_window_s: float = 0.0  # agents spread their return over this time
+    successor_address: str = ""  # of the manager that is likely to lead next
 
 
 @dataclass(frozen=True, slots=True)

@@ -116,6 +116,7 @@ class ManagerSession:
         self._session_id = ""
         self._failures = 0
         self._reconnect_window_s = 0.0
+        self._successor_address = ""
         self._has_lost_session = False
         self._dispatcher: DispatcherClient | None = None
         self._may_have_changed = asyncio.Event()
@@ -139,7 +140,7 @@ class ManagerSession:
         redirects = 0
         tried: list[str] = []
         while True:
-            address = leader_address or self.peers.choose(self._env.random(), tried)
+            address = leader_address or self._choose_manager(tried)
             leader_address = ""
             if address is None:
                 await self._back_off()
@@ -162,6 +163,11 @@ class ManagerSession:
                 redirects = 0
                 self._failures += 1
                 await self._back_off()
+
+    def _choose_manager(self, tried: Sequence[str]) -> str | None:
+        """Return the likely next leader once after a session, and otherwise a random manager."""
+        successor_address, self._successor_address = self._successor_address, ""
+        return successor_address or self.peers.choose(self._env.random(), tried)
 
     async def _connect(self, address: str) -> LeaderRedirect | None:
         """Run a session with this manager until it ends.
@@ -234,6 +240,7 @@ class ManagerSession:
     async def _handle_message(self, message: SessionMessage) -> None:
         self.peers = self.peers.with_managers(message.managers)
         self._reconnect_window_s = message.reconnect_window_s
+        self._successor_address = message.successor_address
         await self._env.on_message(message)
 
     async def _heartbeat_loop(

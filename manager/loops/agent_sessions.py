@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from functools import partial
 
 import structlog
@@ -44,7 +44,7 @@ from manager.store.replicated_store import ReplicatedStore
 from process.batches import iter_batches
 from process.clock import Clock
 from process.error_groups import first_error
-from process.notifier import Wakeup
+from process.feed import Feed
 
 log = structlog.get_logger(__name__)
 
@@ -89,13 +89,15 @@ class AgentSessions:
         self._store = store
         self._clock = clock
         self._detector = FailureDetector(
-            store, clock, self.load.meter, unreachable_managers, is_host_up, self._close_mailbox
+            store, clock, self.load.meter, unreachable_managers, is_host_up, self._end_streams
         )
         self._table = self._detector.table
         self._reconnect_window_s = 0.0
         self._update_intervals()
         self._is_closed = False
-        self._mailboxes: dict[str, _Mailbox] = {}
+        # By node: the callbacks for the end of its session, and the feed of its session messages.
+        self._on_end: dict[str, list[Callable[[SkepError], None]]] = {}
+        self._feeds: dict[str, _SessionFeed] = {}
         self._cluster_info_cache: tuple[object, ClusterSessionInfo] | None = None
         self.connections = ConnectionReports()
         self.stats = StatsStore(clock.now_s(), lambda: self.period_s)
@@ -123,8 +125,10 @@ class AgentSessions:
     def close(self) -> None:
         """End all sessions: this manager has lost leadership."""
         self._is_closed = True
-        for mailbox in self._mailboxes.values():
-            mailbox.end(NotLeader())
+        for callbacks in self._on_end.values():
+            reason = NotLeader()
+            for callback in callbacks:
+                callback(reason)
 
     async def admit(self, node_id: str, registration: Registration) -> str:
         """Register a node when its turn has come. The wait does not count against the node.
@@ -152,9 +156,9 @@ class AgentSessions:
             raise NotLeader
         self._store.view().nodes.require(node_id)
         session_id = new_object_id()
-        self._close_mailbox(node_id)
+        self._end_streams(node_id)
         self._detector.register(node_id, session_id)
-        self._mailboxes[node_id] = _Mailbox()
+        self._on_end[node_id] = []
         # The agent cannot send heartbeats before it knows the session.
         self._table.excuse(node_id, math.inf)
         try:
@@ -216,30 +220,27 @@ class AgentSessions:
         if not self._table.is_current(node_id, session_id):
             raise NoSession
         if on_end is not None:
-            self._mailboxes[node_id].on_end.append(on_end)
+            if self._is_closed:
+                raise NotLeader
+            self._on_end[node_id].append(on_end)
 
-    async def watch_session(self, node_id: str, session_id: str) -> AsyncIterator[SessionInfo]:
-        """Yield the node's session info, now and after each change, while the session lasts.
+    def watch_session(self, node_id: str, session_id: str) -> Feed[SessionInfo]:
+        """Return a feed of the node's session info. Its release counts as a broken connection.
 
-        Errors:  NoSession at its end; NotLeader when leadership is lost.
+        Errors:  NoSession at the session's end; NotLeader when leadership is lost.
         """
-        if not self._table.is_current(node_id, session_id):
-            raise NoSession
-        mailbox = self._mailboxes[node_id]
-        last: SessionInfo | None = None
-        while True:
-            info = self._build_session_info(node_id)
-            if info != last:
-                yield info
-                last = info
-            await mailbox.wait()
+        feed = _SessionFeed(self, node_id, session_id)
+        self.attach(node_id, session_id, feed.close)
+        self._feeds[node_id] = feed
+        return feed
 
-    def _build_session_info(self, node_id: str) -> SessionInfo:
+    def build_session_info(self, node_id: str, session_id: str) -> SessionInfo:
+        """Return the present content of a node's session messages. Errors: NoSession."""
         view = self._store.view()
         node = view.nodes.get(node_id)
         if node is None:
             raise NoSession
-        return build_session_info(node, self._get_cluster_info(view))
+        return build_session_info(node, session_id, self._get_cluster_info(view))
 
     def _get_cluster_info(self, view: View) -> ClusterSessionInfo:
         """Return the session info that all nodes share, cached until its inputs change."""
@@ -250,6 +251,7 @@ class AgentSessions:
             cluster.meta.version_index,
             has_policy,
             self._reconnect_window_s,
+            self.period_s,
             *((node.id, node.manager) for node in managers),
         ]
         cached_key, _ = self._cluster_info_cache or (None, None)
@@ -262,6 +264,7 @@ class AgentSessions:
                     self._node_id,
                     has_access_policy=has_policy,
                     reconnect_window_s=self._reconnect_window_s,
+                    heartbeat_period_s=self.period_s,
                 ),
             )
         _, info = self._cluster_info_cache
@@ -296,9 +299,9 @@ class AgentSessions:
         match event.object:
             case Node(id=node_id) if event.action is Action.REMOVE:
                 self._detector.forget(node_id)
-                self._close_mailbox(node_id)
-            case Node(id=node_id) if node_id in self._mailboxes:
-                self._mailboxes[node_id].wake()
+                self._end_streams(node_id)
+            case Node(id=node_id) if node_id in self._feeds:
+                self._feeds[node_id].wake()
 
     def _concerns_all_sessions(self, events: Sequence[StoreEvent]) -> bool:
         window_s = get_reconnect_window_s(len(self._store.view().nodes))
@@ -310,29 +313,36 @@ class AgentSessions:
 
     async def _refresh_sessions(self) -> None:
         self._update_intervals()
-        async for mailboxes in iter_batches(list(self._mailboxes.values())):
-            for mailbox in mailboxes:
-                mailbox.wake()
+        async for feeds in iter_batches(list(self._feeds.values())):
+            for feed in feeds:
+                feed.wake()
 
-    def _close_mailbox(self, node_id: str) -> None:
-        mailbox = self._mailboxes.pop(node_id, None)
-        if mailbox is not None:
-            mailbox.end(NoSession())
+    def _end_streams(self, node_id: str) -> None:
+        self._feeds.pop(node_id, None)
+        for callback in self._on_end.pop(node_id, ()):
+            callback(NoSession())
 
 
-class _Mailbox(Wakeup):
-    """Wakes one session's stream. The `on_end` callbacks are called when the session ends."""
+class _SessionFeed(Feed[SessionInfo]):
+    """A session's info: at the start, and whenever it has changed."""
 
-    __slots__ = ("on_end",)
+    __slots__ = ("_node_id", "_sent", "_session_id", "_sessions")
 
-    def __init__(self) -> None:
+    def __init__(self, sessions: AgentSessions, node_id: str, session_id: str) -> None:
         super().__init__()
-        self.on_end: list[Callable[[SkepError], None]] = []
+        self._sessions = sessions
+        self._node_id = node_id
+        self._session_id = session_id
+        self._sent: SessionInfo | None = None
 
-    def end(self, reason: SkepError) -> None:
-        self.close(reason)
-        for callback in self.on_end:
-            callback(reason)
+    def collect(self) -> Iterator[SessionInfo]:
+        info = self._sessions.build_session_info(self._node_id, self._session_id)
+        if info != self._sent:
+            self._sent = info
+            yield info
+
+    def release(self) -> None:
+        self._sessions.mark_disconnected(self._node_id, self._session_id)
 
 
 def _get_cluster_or_default(view: View) -> Cluster:

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
-from api.errors import SkepError
 from api.types.tasks import TaskStatus
 from api.wire_version import supported_version
 from manager.claims.core.binding import record_status
@@ -22,7 +21,7 @@ from manager.loops.controller import run_controller
 from manager.secrets.drivers.core.values import DriverValues
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
-from process.notifier import Wakeup
+from process.feed import Feed
 
 _CHUNK_SIZE = 100
 
@@ -79,29 +78,20 @@ class DispatchLoop:
             self._outboxes[node_id].wake()
         return delay_s
 
-    async def assignments(
-        self, node_id: str, session_id: str
-    ) -> AsyncIterator[tuple[AssignmentChange, bool]]:
-        """Yield (change, is_complete) for a node: first the full set, then incremental changes.
+    def assignments(self, node_id: str, session_id: str) -> Feed[tuple[AssignmentChange, bool]]:
+        """Return a feed of (change, is_complete): first the full set, then incremental changes.
 
         Errors:  NoSession when the session ends; NotLeader when leadership is lost.
         """
-        outbox = _Outbox()
+        outbox = _Outbox(node_id, self._store, self.driver_values, self._on_released)
         self._sessions.attach(node_id, session_id, outbox.close)
         self._outboxes[node_id] = outbox
-        try:
-            while True:
-                version = supported_version(self._store.view().nodes.require(node_id).description)
-                assignments = NodeAssignments(node_id, version, self.driver_values)
-                yield assignments.compute_complete(self._store.view()), True
-                while (task_ids := await outbox.next_batch()) is not None:
-                    if change := assignments.compute_changes(task_ids, self._store.view()):
-                        yield change, False
-                    del change, task_ids  # an idle stream must not keep outdated tasks
-        finally:
-            if self._outboxes.get(node_id) is outbox:
-                del self._outboxes[node_id]
-                self._queue.remove(node_id)
+        return outbox
+
+    def _on_released(self, outbox: _Outbox) -> None:
+        if self._outboxes.get(outbox.node_id) is outbox:
+            del self._outboxes[outbox.node_id]
+            self._queue.remove(outbox.node_id)
 
     async def report(self, node_id: str, session_id: str, reports: Sequence[StatusReport]) -> None:
         """Store a node's task status reports; reports for deleted tasks are ignored.
@@ -115,32 +105,44 @@ class DispatchLoop:
         await self._store.batch(_build_status_change(node_id, chunk) for chunk in _chunks(reports))
 
 
-class _Outbox:
-    """The ids of the changed tasks that are waiting to be sent on one stream."""
+class _Outbox(Feed[tuple[AssignmentChange, bool]]):
+    """One node's stream of assignments, and the ids of the changed tasks that wait to be sent."""
 
-    def __init__(self) -> None:
+    __slots__ = ("_assignments", "_driver_values", "_on_released", "_store", "_tasks", "node_id")
+
+    def __init__(
+        self,
+        node_id: str,
+        store: ReplicatedStore,
+        driver_values: DriverValues,
+        on_released: Callable[[_Outbox], None],
+    ) -> None:
+        super().__init__()
+        self.node_id = node_id
+        self._store = store
+        self._driver_values = driver_values
+        self._on_released = on_released
         self._tasks: dict[str, None] = {}
-        self._needs_full_sync = False
-        self._wakeup = Wakeup()
+        self._assignments: NodeAssignments | None = None
 
     def add(self, task_id: str) -> None:
         self._tasks[task_id] = None
 
     def request_full_sync(self) -> None:
-        self._needs_full_sync = True
+        self._assignments = None
 
-    def wake(self) -> None:
-        self._wakeup.wake()
+    def collect(self) -> Iterator[tuple[AssignmentChange, bool]]:
+        view = self._store.view()
+        task_ids, self._tasks = self._tasks, {}
+        if self._assignments is None:
+            version = supported_version(view.nodes.require(self.node_id).description)
+            self._assignments = NodeAssignments(self.node_id, version, self._driver_values)
+            yield self._assignments.compute_complete(view), True
+        elif change := self._assignments.compute_changes(task_ids, view):
+            yield change, False
 
-    def close(self, reason: SkepError) -> None:
-        self._wakeup.close(reason)
-
-    async def next_batch(self) -> list[str] | None:
-        """Wait for task ids to send; None means a full sync. Raises when the session ends."""
-        await self._wakeup.wait()
-        tasks, self._tasks = [*self._tasks], {}
-        needs_full_sync, self._needs_full_sync = self._needs_full_sync, False
-        return None if needs_full_sync else tasks
+    def release(self) -> None:
+        self._on_released(self)
 
 
 def _chunks(reports: Sequence[StatusReport]) -> Iterator[Sequence[StatusReport]]:

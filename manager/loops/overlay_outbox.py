@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from typing import Final
 
-from api.errors import SkepError
 from api.types.overlay import OverlayUpdate
 from manager.core.dispatcher.overlay_assignments import OverlayAssignments
 from manager.core.dispatcher.overlay_networks import OverlayNetworks
 from manager.core.store.query import View
-from process.notifier import Notifier, Wakeup
+from process.feed import Feed
+from process.notifier import Notifier
 
 _MAX_UNCONFIRMED: Final = 16
+_NO_TASKS: Final[frozenset[str]] = frozenset()
 
 
 class OpenRounds:
@@ -42,45 +45,64 @@ class OpenRounds:
         await self._closed.wait_for(lambda: self.is_closed(number))
 
 
-class Outbox:
-    """The state of one stream. It holds each round from `wake` until the node has confirmed it."""
+@dataclass(frozen=True, slots=True)
+class OutboxEnv:
+    """The state that all streams share. `on_closed` may be called repeatedly for a stream."""
 
-    def __init__(self, assignments: OverlayAssignments, rounds: OpenRounds) -> None:
-        self.draining: frozenset[str] = frozenset()
+    get_view: Callable[[], View]
+    networks: OverlayNetworks
+    rounds: OpenRounds
+    on_closed: Callable[[Outbox], None]
+
+
+class Outbox(Feed[OverlayUpdate]):
+    """The state of one stream. It holds each of its rounds until the node has confirmed it."""
+
+    __slots__ = (
+        "_assignments",
+        "_env",
+        "_sequence",
+        "_unconfirmed",
+        "_unsent_round",
+        "draining",
+        "node_id",
+    )
+
+    def __init__(self, node_id: str, assignments: OverlayAssignments, env: OutboxEnv) -> None:
+        super().__init__()
+        self.node_id = node_id
+        self.draining = _NO_TASKS
         self._assignments = assignments
-        self._rounds = rounds
+        self._env = env
         self._sequence = 0
         self._unsent_round: int | None = None
         # The sequence number of each unconfirmed update, and the earliest round in it.
         self._unconfirmed: list[tuple[int, int]] = []
-        self._wakeup = Wakeup()
 
-    def wake(self, round_number: int) -> None:
+    def add_round(self, round_number: int) -> None:
         """Let the stream send the news of a round."""
-        if self._unsent_round is None and not self._wakeup.is_closed:
+        if self._unsent_round is None and not self.is_closed:
             self._unsent_round = round_number
-            self._rounds.hold(round_number)
-            self._wakeup.wake()
+            self._env.rounds.hold(round_number)
+            self.wake()
 
-    async def wait_woken(self) -> None:
-        """Wait until there may be news. Errors: the reason given to `close`."""
-        await self._wakeup.wait()
-
-    def take_update(self, networks: OverlayNetworks, view: View) -> OverlayUpdate | None:
-        """Return the node's next update, after `wait_woken`; None if it lacks nothing."""
-        changes = self._assignments.compute_updates(networks)
-        keys = self._assignments.take_changed_keys(view)  # never None the first time
-        round_number, self._unsent_round = self._unsent_round, None
-        assert round_number is not None
+    def collect(self) -> Iterator[OverlayUpdate]:
+        """Yield the node's next update, unless it lacks nothing."""
+        env, round_number = self._env, self._unsent_round
+        if round_number is None:
+            return
+        changes = self._assignments.compute_updates(env.networks)
+        keys = self._assignments.take_changed_keys(env.get_view())  # never None the first time
+        self._unsent_round = None
         if not changes and keys is None:
-            self._rounds.release(round_number)
-            return None
+            env.rounds.release(round_number)
+            return
         self._sequence += 1
         if len(self._unconfirmed) == _MAX_UNCONFIRMED:
-            self._rounds.release(round_number)
+            env.rounds.release(round_number)
             _, round_number = self._unconfirmed.pop()  # that round now waits for this update
         self._unconfirmed.append((self._sequence, round_number))
-        return OverlayUpdate(
+        yield OverlayUpdate(
             networks=tuple(changes),
             keys=keys,
             is_complete=self._sequence == 1,
@@ -90,13 +112,17 @@ class Outbox:
     def confirm(self, sequence: int) -> None:
         """Record that the node has applied all updates up to `sequence`."""
         while self._unconfirmed and self._unconfirmed[0][0] <= sequence:
-            self._rounds.release(self._unconfirmed.pop(0)[1])
+            self._env.rounds.release(self._unconfirmed.pop(0)[1])
 
-    def close(self, reason: SkepError) -> None:
+    def close(self, reason: Exception) -> None:
         """End the stream with an error, and release its rounds."""
-        if not self._wakeup.is_closed:
-            self._wakeup.close(reason)
+        super().close(reason)
+        self.release()
+
+    def release(self) -> None:
+        """Release the stream's rounds, and report its end."""
         self.confirm(self._sequence)
         if self._unsent_round is not None:
-            self._rounds.release(self._unsent_round)
+            self._env.rounds.release(self._unsent_round)
             self._unsent_round = None
+        self._env.on_closed(self)

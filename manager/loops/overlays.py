@@ -12,10 +12,8 @@ messages to a node falls as the cluster grows.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Iterable, Mapping
-from functools import partial
+from collections.abc import Iterable, Mapping
 
-from api.errors import SkepError
 from api.types.access import AccessScope
 from api.types.overlay import OverlayUpdate
 from manager.core.dispatcher.node_status import is_awaited
@@ -54,9 +52,10 @@ from manager.gateway.core.certificates import find_affected_services
 from manager.gateway.drain import DrainTracker
 from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.loops.controller import NEVER, run_controller
-from manager.loops.overlay_outbox import OpenRounds, Outbox
+from manager.loops.overlay_outbox import OpenRounds, Outbox, OutboxEnv
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
+from process.feed import Feed
 from process.notifier import Notifier
 from process.tasks import race, wait_first
 from process.time_slice import TimeSlice
@@ -83,6 +82,9 @@ class OverlayLoop:
         self._events_read = Notifier()
         self._outboxes: dict[str, Outbox] = {}
         self._open_rounds = OpenRounds()
+        self._outbox_env = OutboxEnv(
+            store.view, self._networks, self._open_rounds, self._on_stream_closed
+        )
         self._round_due = Notifier()
         self._last_round = 0
         self._next_round: _Round | None = None
@@ -182,38 +184,30 @@ class OverlayLoop:
                 return
             await self._clock.sleep(_POLL_S)
 
-    async def changes(
+    def changes(
         self, node_id: str, session_id: str, *, supports_target_deltas: bool = True
-    ) -> AsyncIterator[OverlayUpdate]:
-        """Yield the full state of the node's networks, then incremental updates.
+    ) -> Feed[OverlayUpdate]:
+        """Return a feed of the full state of the node's networks, then incremental updates.
 
         supports_target_deltas:  False for older nodes, which need whole services.
 
         Errors:  NoSession when the session ends; NotLeader when leadership is lost.
         """
         assignments = OverlayAssignments(node_id, supports_target_deltas=supports_target_deltas)
-        outbox = Outbox(assignments, self._open_rounds)
-        self._sessions.attach(node_id, session_id, partial(self._end_stream, node_id, outbox))
+        outbox = Outbox(node_id, assignments, self._outbox_env)
+        self._sessions.attach(node_id, session_id, outbox.close)
         self._remove_outbox(node_id)
         self._outboxes[node_id] = outbox
         self._nodes_without_stream.discard(node_id)
-        try:
-            self._networks.subscribe(node_id, self._store.view())
-            if self._has_read_store:
-                outbox.wake(0)  # the node may have missed any round
-            while True:
-                await outbox.wait_woken()
-                if (update := outbox.take_update(self._networks, self._store.view())) is not None:
-                    yield update
-                del update  # an idle stream must not keep an outdated copy of a network
-        finally:
-            self._end_stream(node_id, outbox, NoSession())
+        self._networks.subscribe(node_id, self._store.view())
+        if self._has_read_store:
+            outbox.add_round(0)  # the node may have missed any round
+        return outbox
 
-    def _end_stream(self, node_id: str, outbox: Outbox, reason: SkepError) -> None:
-        """Close a stream, and at once count its node as without one: it may have a new session."""
-        outbox.close(reason)
-        if self._outboxes.get(node_id) is outbox:
-            self._remove_outbox(node_id)
+    def _on_stream_closed(self, outbox: Outbox) -> None:
+        """Count a stream's node as without one at once: it may have a new session."""
+        if self._outboxes.get(outbox.node_id) is outbox:
+            self._remove_outbox(outbox.node_id)
 
     def _remove_outbox(self, node_id: str) -> None:
         if (outbox := self._outboxes.pop(node_id, None)) is not None:
@@ -292,7 +286,7 @@ class OverlayLoop:
     async def _wake(self, node_ids: Iterable[str], round_number: int) -> None:
         outboxes = filter(None, map(self._outboxes.get, node_ids))
         for count, outbox in enumerate(outboxes, start=1):
-            outbox.wake(round_number)
+            outbox.add_round(round_number)
             if count % _WAKES_PER_INTERVAL == 0:
                 await self._clock.sleep(_WAKE_INTERVAL_S)
 

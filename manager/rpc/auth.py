@@ -70,7 +70,7 @@ class AuthInterceptor:
         self._trust = trust
 
     def intercept(self, call: ServerCall) -> None:
-        """Check that the caller's role may call the method, and make it the task's `caller`.
+        """Check that the caller's role may call the method, and make it the call's `caller`.
 
         Errors:  Unauthenticated, Forbidden.
         """

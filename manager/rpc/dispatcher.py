@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 import msgspec
@@ -13,6 +13,7 @@ from api.types.nodes import NodeAvailability as Availability
 from api.types.nodes import NodeDescription
 from api.types.nodes import NodeRole as Role
 from api.wire_version import VERSION
+from manager.core.dispatcher.assign import AssignmentChange
 from manager.core.dispatcher.node_status import Registration
 from manager.core.dispatcher.session_info import SessionInfo, WeightedPeer
 from manager.loops.agent_sessions import AgentSessions
@@ -38,7 +39,7 @@ from protos.skep.v1.dispatcher_pb2 import (
     UpdateTaskStatusResponse,
 )
 from protos.usage import from_wire as usage_from_wire
-from transport.server import ServerCall
+from transport.server import FeedResponse, ServerCall
 
 T = TypeVar("T")
 
@@ -70,12 +71,11 @@ class DispatcherService:
 
     async def Session(
         self, request: SessionRequest, context: ServerCall
-    ) -> AsyncIterator[SessionMessage]:
+    ) -> SessionMessage | FeedResponse[SessionInfo]:
         """Register the caller's node, and send it session messages until the session ends."""
         sessions = self._get_sessions()
         if sessions is None or request.is_probe:
-            yield SessionMessage(leader=self._build_leader_redirect())
-            return
+            return SessionMessage(leader=self._build_leader_redirect())
         node_id = caller().node_id
         registration = Registration(
             description=_decode_description(request.description, NodeDescription),
@@ -83,14 +83,9 @@ class DispatcherService:
             data_path_address=request.data_path_address,
         )
         session_id = await sessions.admit(node_id, registration)
-        del request, registration  # the store has its own copy, and the session may last for days
-        try:
-            async for info in sessions.watch_session(node_id, session_id):
-                yield _session_to_wire(info, session_id, sessions.period_s)
-        finally:
-            sessions.mark_disconnected(node_id, session_id)
+        return FeedResponse(sessions.watch_session(node_id, session_id), _session_to_wire)
 
-    async def Heartbeat(self, request: HeartbeatRequest, context: ServerCall) -> HeartbeatResponse:
+    def Heartbeat(self, request: HeartbeatRequest, context: ServerCall) -> HeartbeatResponse:
         """Record a heartbeat of the caller's node. Errors: NoSession, NotLeader."""
         sessions = self._require_sessions()
         node_id = caller().node_id
@@ -112,19 +107,15 @@ class DispatcherService:
         await sessions.pause(caller().node_id, request.session_id)
         return PauseResponse()
 
-    async def Assignments(
+    def Assignments(
         self, request: AssignmentsRequest, context: ServerCall
-    ) -> AsyncIterator[AssignmentsMessage]:
+    ) -> FeedResponse[tuple[AssignmentChange, bool]]:
         """Send the caller's node its assignments, then their changes.
 
         Errors:  NoSession, NotLeader.
         """
-        dispatch = self._require_dispatch()
-        async for change, is_complete in dispatch.assignments(caller().node_id, request.session_id):
-            for message in change_to_wire(change, is_complete=is_complete):
-                yield message
-                del message
-            del change  # the stream may now be idle for days
+        changes = self._require_dispatch().assignments(caller().node_id, request.session_id)
+        return FeedResponse(changes, _assignments_to_wire)
 
     async def UpdateTaskStatus(
         self, request: UpdateTaskStatusRequest, context: ServerCall
@@ -160,11 +151,17 @@ class DispatcherService:
         return _manager_to_wire(leader)
 
 
-def _session_to_wire(info: SessionInfo, session_id: str, period_s: float) -> SessionMessage:
+def _assignments_to_wire(update: tuple[AssignmentChange, bool]) -> Iterator[AssignmentsMessage]:
+    change, is_complete = update
+    return change_to_wire(change, is_complete=is_complete)
+
+
+def _session_to_wire(info: SessionInfo) -> Iterator[SessionMessage]:
     cluster_info = info.cluster
-    return SessionMessage(
-        session_id=session_id,
-        heartbeat_period_ms=round(period_s * 1000),
+    yield SessionMessage(
+        session_id=info.session_id,
+        heartbeat_period_ms=round(cluster_info.heartbeat_period_s * 1000),
+        successor_address=cluster_info.successor_address,
         managers=[_manager_to_wire(peer) for peer in cluster_info.managers],
         role=_ROLES[info.role],
         root_certificates=cluster_info.roots.encode(),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 
 from api.types.logs import LogPosition
 from manager.core.logs.selection import LogSelector
@@ -26,7 +26,7 @@ from protos.skep.v1.logs_pb2 import (
     LogsPublishResponse,
     LogsRequest,
 )
-from transport.server import ServerCall
+from transport.server import FeedResponse, ServerCall
 
 # Larger than the log broker's buffer for one reader, so that a chunk of output and its log
 # positions normally fit in one message.
@@ -54,16 +54,13 @@ class LogsService:
                 part = data[start : start + _MAX_MESSAGE_BYTES]
                 yield LogsPiece(data=part, positions=positions if is_last else [])
 
-    async def Listen(
-        self, request: LogsListenRequest, context: ServerCall
-    ) -> AsyncIterator[LogsOrder]:
+    def Listen(self, request: LogsListenRequest, context: ServerCall) -> FeedResponse[Order]:
         """Send orders to the caller's node. Errors: NoSession, NotLeader."""
         nodes = self._get_nodes()
         if nodes is None:
             raise NotLeader
         orders = nodes.listen(caller().node_id, request.session_id, can_dial=request.can_dial)
-        async for order in orders:
-            yield _order_to_wire(order)
+        return FeedResponse(orders, _order_to_wire)
 
     async def Publish(
         self, requests: AsyncIterator[LogsPublishRequest], context: ServerCall
@@ -79,10 +76,11 @@ class LogsService:
         return broker
 
 
-def _order_to_wire(message: Order) -> LogsOrder:
+def _order_to_wire(message: Order) -> Iterator[LogsOrder]:
     if isinstance(message, DialMessage):
-        return LogsOrder(dial=DialTarget(manager_id=message.manager_id, address=message.address))
-    return LogsOrder(
+        yield LogsOrder(dial=DialTarget(manager_id=message.manager_id, address=message.address))
+        return
+    yield LogsOrder(
         reading_id=message.reading_id,
         options=to_wire(message.options),
         task_ids=message.task_ids,

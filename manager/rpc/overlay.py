@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 
-from api.types.overlay import AttachmentAddresses
+from api.types.overlay import AttachmentAddresses, OverlayUpdate
 from manager.cluster.attachments import AttachmentRequest, attach, prune_attachments
 from manager.core.cluster_network import network_to_api
 from manager.gateway.core.reports import GatewayReports
@@ -15,10 +15,9 @@ from manager.rpc.auth import caller
 from manager.rpc.overlay_messages import split_update
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
-from process.time_slice import TimeSlice
 from protos.overlay import attachment_to_wire, report_from_wire
 from protos.skep.v1 import overlay_pb2 as wire
-from transport.server import ServerCall
+from transport.server import FeedResponse, ServerCall
 
 # Upper limit of the timeout that a caller of `Settled` may request.
 _MAX_WAIT_S = 30.0
@@ -41,9 +40,9 @@ class OverlayRpcService:
         self._store = store
         self._clock = clock
 
-    async def Watch(
+    def Watch(
         self, request: wire.OverlayRequest, context: ServerCall
-    ) -> AsyncIterator[wire.OverlayMessage]:
+    ) -> FeedResponse[OverlayUpdate]:
         """Send the caller's node its networks, then their changes.
 
         Errors:  NoSession, NotLeader.
@@ -52,24 +51,16 @@ class OverlayRpcService:
         changes = loop.changes(
             caller().node_id, request.session_id, supports_target_deltas=request.takes_targets
         )
-        async for update in changes:
-            time_slice = TimeSlice()
-            for message in split_update(update):
-                yield message
-                del message
-                await time_slice.yield_if_over()
-            del update  # an idle stream must keep neither
+        return FeedResponse(changes, split_update)
 
-    async def Confirm(
-        self, request: wire.ConfirmRequest, context: ServerCall
-    ) -> wire.ConfirmResponse:
+    def Confirm(self, request: wire.ConfirmRequest, context: ServerCall) -> wire.ConfirmResponse:
         """Record that the caller's node has applied its updates. Errors: NoSession, NotLeader."""
         self._require_loop().confirm(
             caller().node_id, request.session_id, request.sequence, request.draining
         )
         return wire.ConfirmResponse()
 
-    async def Report(self, request: wire.ReportRequest, context: ServerCall) -> wire.ReportResponse:
+    def Report(self, request: wire.ReportRequest, context: ServerCall) -> wire.ReportResponse:
         """Record the report of the caller's gateway. Errors: NoSession, NotLeader, Unsupported."""
         self._require_loop().check_session(caller().node_id, request.session_id)
         reports = self._get_reports()

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import Callable
 from typing import Protocol
 
-from api.errors import Conflict, SkepError, Unavailable
+from api.errors import Conflict, Unavailable
 from manager.loops.agent_sessions import AgentSessions
 from manager.tunnel.core.orders import DialMessage, Order
-from process.notifier import Wakeup
+from process.feed import Feed
 
 _MAX_QUEUED_ORDERS = 10_000
 
@@ -53,28 +53,20 @@ class NodeBroker:
         """Notify an observer whenever a node begins or stops to listen."""
         self._observers.append(observer)
 
-    async def listen(
-        self, node_id: str, session_id: str, *, can_dial: bool = False
-    ) -> AsyncIterator[Order]:
-        """Yield the orders for a node, while its session lasts.
+    def listen(self, node_id: str, session_id: str, *, can_dial: bool = False) -> Feed[Order]:
+        """Return a feed of the orders for a node, which lasts as long as its session.
 
         Errors:  NoSession when the session ends; NotLeader when leadership is lost; Unavailable if
                  too many orders are unread.
         """
-        listener = _Listener(session_id, can_dial=can_dial)
+        listener = _Listener(node_id, session_id, self._on_released, can_dial=can_dial)
         self._sessions.attach(node_id, session_id, listener.close)
         if node_id in self._listeners:
             self._remove(node_id)
         self._listeners[node_id] = listener
-        try:
-            for observer in self._observers:
-                observer.on_node_connected(node_id)
-            while True:
-                for order in await listener.next_orders():
-                    yield order
-        finally:
-            if self._listeners.get(node_id) is listener:
-                self._remove(node_id)
+        for observer in self._observers:
+            observer.on_node_connected(node_id)
+        return listener
 
     def is_listening(self, node_id: str) -> bool:
         """Return whether a node receives orders."""
@@ -103,33 +95,46 @@ class NodeBroker:
             raise NodeCannotDial
         listener.send(order)
 
+    def _on_released(self, listener: _Listener) -> None:
+        if self._listeners.get(listener.node_id) is listener:
+            self._remove(listener.node_id)
+
     def _remove(self, node_id: str) -> None:
         del self._listeners[node_id]
         for observer in self._observers:
             observer.on_node_lost(node_id)
 
 
-class _Listener:
+class _Listener(Feed[Order]):
     """The queue of orders for one node's session."""
 
-    def __init__(self, session_id: str, *, can_dial: bool) -> None:
+    __slots__ = ("_on_released", "_orders", "can_dial", "node_id", "session_id")
+
+    def __init__(
+        self,
+        node_id: str,
+        session_id: str,
+        on_released: Callable[[_Listener], None],
+        *,
+        can_dial: bool,
+    ) -> None:
+        super().__init__()
+        self.node_id = node_id
         self.session_id = session_id
         self.can_dial = can_dial
+        self._on_released = on_released
         self._orders: list[Order] = []
-        self._wakeup = Wakeup()
 
     def send(self, order: Order) -> None:
         if len(self._orders) >= _MAX_QUEUED_ORDERS:
             self.close(Unavailable("the node does not read its orders"))
             return
         self._orders.append(order)
-        self._wakeup.wake()
+        self.wake()
 
-    def close(self, reason: SkepError) -> None:
-        self._wakeup.close(reason)
-
-    async def next_orders(self) -> list[Order]:
-        """Wait for the next orders. Raises when the session ends."""
-        await self._wakeup.wait()
+    def collect(self) -> list[Order]:
         orders, self._orders = self._orders, []
         return orders
+
+    def release(self) -> None:
+        self._on_released(self)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 
 import msgspec
 from msgspec import Struct
@@ -32,11 +32,14 @@ class ClusterSessionInfo(Struct, frozen=True):
     trust_policy: bytes = b""
     has_access_policy: bool = False
     reconnect_window_s: float = 0.0
+    heartbeat_period_s: float = 0.0
+    successor_address: str = ""
 
 
 class SessionInfo(Struct, frozen=True):
     """The session information for one node. `renew` requests a certificate renewal."""
 
+    session_id: str
     cluster: ClusterSessionInfo
     role: NodeRole
     availability: str
@@ -45,11 +48,12 @@ class SessionInfo(Struct, frozen=True):
 
 def build_cluster_info(
     cluster: Cluster,
-    managers: Iterable[Node],
+    managers: Collection[Node],
     leader_id: str,
     *,
     has_access_policy: bool = False,
     reconnect_window_s: float = 0.0,
+    heartbeat_period_s: float = 0.0,
 ) -> ClusterSessionInfo:
     """Return the information for all nodes, from the cluster and its managers' nodes."""
     root = cluster.root
@@ -70,12 +74,25 @@ def build_cluster_info(
         trust_policy=msgspec.json.encode(cluster.trust_policy) if cluster.trust_policy else b"",
         has_access_policy=has_access_policy,
         reconnect_window_s=reconnect_window_s,
+        heartbeat_period_s=heartbeat_period_s,
+        successor_address=_find_successor_address(managers, leader_id),
     )
 
 
-def build_session_info(node: Node, cluster: ClusterSessionInfo) -> SessionInfo:
+def _find_successor_address(managers: Collection[Node], leader_id: str) -> str:
+    """Return the address of the likely next leader; "" if there is no other manager.
+
+    Followers that lose their connection to the leader campaign in the order of their Raft ids.
+    """
+    members = (node.manager for node in managers if node.manager and node.id != leader_id)
+    _, address = min(((member.raft_id, member.address) for member in members), default=(0, ""))
+    return address
+
+
+def build_session_info(node: Node, session_id: str, cluster: ClusterSessionInfo) -> SessionInfo:
     """Return the information for one node."""
     return SessionInfo(
+        session_id=session_id,
         cluster=cluster,
         role=node.role,
         availability=node.spec.Availability,

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-import pytest
-
-from process.notifier import Notifier, ValueNotifier, Wakeup
+from process.notifier import Notifier, ValueNotifier
 
 
 async def test_notify_wakes_all_waiters_with_its_value() -> None:
@@ -47,28 +45,3 @@ async def test_wait_for_rechecks_the_predicate_after_each_notification() -> None
         notifier.notify()
 
     await waiter
-
-
-async def test_wakeup_keeps_a_wake_for_the_next_wait_only() -> None:
-    wakeup = Wakeup()
-    wakeup.wake()
-    await wakeup.wait()
-    waiting = asyncio.create_task(wakeup.wait())
-    await asyncio.sleep(0)
-    assert not waiting.done()
-
-    wakeup.wake()
-
-    await waiting
-
-
-async def test_closed_wakeup_fails_every_wait() -> None:
-    wakeup = Wakeup()
-    waiting = asyncio.create_task(wakeup.wait())
-    await asyncio.sleep(0)
-
-    wakeup.close(EOFError())
-
-    for wait in (waiting, wakeup.wait()):
-        with pytest.raises(EOFError):
-            await wait

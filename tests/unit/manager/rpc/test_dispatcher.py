@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import Awaitable
 from types import SimpleNamespace
 from typing import Any
 
@@ -34,6 +34,7 @@ from protos.skep.v1.dispatcher_pb2 import (
 )
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster
+from transport.server import FeedResponse
 
 DESCRIPTION = ApiValue(version=1, msgpack=msgspec.msgpack.encode(NodeDescription(Hostname="box")))
 
@@ -52,14 +53,15 @@ def _call_as(node_id: str) -> None:
     auth._caller.set(Identity(node_id, CertificateRole.WORKER, "c1"))
 
 
-async def _first(stream: AsyncIterator[SessionMessage]) -> SessionMessage:
+async def _first(session: Awaitable[Any]) -> SessionMessage:
     async with asyncio.timeout(5):
-        return await anext(stream)
+        result = await session
+    if isinstance(result, FeedResponse):
+        (result,) = result.encode(next(result.feed.read()))
+    return result
 
 
-def _session(
-    dispatcher: DispatcherService, call: Any, **request: Any
-) -> AsyncIterator[SessionMessage]:
+def _session(dispatcher: DispatcherService, call: Any, **request: Any) -> Awaitable[Any]:
     return dispatcher.Session(SessionRequest(**{"description": DESCRIPTION, **request}), call)
 
 
@@ -121,14 +123,12 @@ async def test_heartbeat_needs_the_nodes_own_session() -> None:
 
         assert (
             5000
-            == (
-                await dispatcher.Heartbeat(HeartbeatRequest(session_id=session), context())
-            ).period_ms
+            == (dispatcher.Heartbeat(HeartbeatRequest(session_id=session), context())).period_ms
         )
         await dispatcher.Pause(PauseRequest(session_id=session), context())
         _call_as("w2")
         with pytest.raises(NoSession):
-            await dispatcher.Heartbeat(HeartbeatRequest(session_id=session), context())
+            dispatcher.Heartbeat(HeartbeatRequest(session_id=session), context())
         with pytest.raises(NoSession):
             await dispatcher.Pause(PauseRequest(session_id=session), context())
 
@@ -144,12 +144,12 @@ async def test_heartbeat_reports_connection_counts_and_returns_the_counted_servi
 
         counts = ConnectionCounts(counts=[counted])
         request = HeartbeatRequest(session_id=session, connections=counts)
-        response = await dispatcher.Heartbeat(request, context())
+        response = dispatcher.Heartbeat(request, context())
 
         assert ["s1"] == [*response.counted_services]
         assert {("w1", "t", 80): Count(9, 2, 1)} == sessions.connections.get_counts({"t"})
         assert not sessions.connections.nodes_without_counts
-        await dispatcher.Heartbeat(HeartbeatRequest(session_id=session), context())
+        dispatcher.Heartbeat(HeartbeatRequest(session_id=session), context())
         assert ({}, {"w1"}) == (
             sessions.connections.get_counts({"t"}),
             sessions.connections.nodes_without_counts,
@@ -164,7 +164,7 @@ async def test_follower_redirects_agents_to_the_leader() -> None:
 
     assert ("m7", "10.0.0.7:2377") == (message.leader.node_id, message.leader.address)
     with pytest.raises(NotLeader):
-        await dispatcher.Heartbeat(HeartbeatRequest(session_id="x"), context())
+        dispatcher.Heartbeat(HeartbeatRequest(session_id="x"), context())
     with pytest.raises(NotLeader):
         await dispatcher.Pause(PauseRequest(session_id="x"), context())
 
@@ -205,7 +205,7 @@ async def test_usage_is_recorded_only_from_a_current_session() -> None:
         usage = UsageReport(node=UsageSample(window_s=5, cpu_cores=2))
 
         with pytest.raises(NoSession):
-            await dispatcher.Heartbeat(HeartbeatRequest(session_id="old", usage=usage), context())
+            dispatcher.Heartbeat(HeartbeatRequest(session_id="old", usage=usage), context())
         assert sessions.stats.nodes.list_ids() == []
-        await dispatcher.Heartbeat(HeartbeatRequest(session_id=session, usage=usage), context())
+        dispatcher.Heartbeat(HeartbeatRequest(session_id=session, usage=usage), context())
         assert sessions.stats.nodes.list_ids() == ["w1"]

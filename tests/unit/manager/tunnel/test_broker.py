@@ -20,7 +20,7 @@ async def test_node_that_does_not_read_its_orders_loses_its_stream() -> None:
         sessions = AgentSessions("m1", cluster.store, FakeClock())
         broker = NodeBroker(sessions)
         orders = broker.listen("w1", await sessions.register("w1", ARRIVAL), can_dial=True)
-        first_order = asyncio.ensure_future(anext(orders))
+        first_order = asyncio.ensure_future(anext(aiter(orders)))
         await until(lambda: broker.is_listening("w1"))
 
         for _ in range(_MAX_QUEUED_ORDERS + 1):

@@ -1,0 +1,74 @@
+"""A stream of values that holds no task and no coroutine while it is idle.
+
+A leader has four open streams for each agent. As async generators in tasks, they took a quarter of
+an agent's memory.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
+from typing import Generic, TypeVar
+
+T = TypeVar("T")
+
+
+class Feed(ABC, Generic[T]):
+    """Values for one reader. They are computed when it reads, so changes merge while it is slow.
+
+    The producer calls `wake` and `close`. The reader sets `on_wake`, calls `read` at the start and
+    after each wake-up, and `release` at the end. `async for` does all of that in the caller's task.
+    """
+
+    __slots__ = ("_close_reason", "_is_woken", "on_wake")
+
+    def __init__(self) -> None:
+        self.on_wake: Callable[[], None] | None = None
+        self._is_woken = True
+        self._close_reason: Exception | None = None
+
+    @abstractmethod
+    def collect(self) -> Iterable[T]:
+        """Return the values that are due, if any."""
+
+    @abstractmethod
+    def release(self) -> None:
+        """Unregister the feed from its producer, because the reader has left."""
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether `close` has been called."""
+        return self._close_reason is not None
+
+    def wake(self) -> None:
+        """Tell the reader that values may be due."""
+        self._is_woken = True
+        if self.on_wake is not None:
+            self.on_wake()
+
+    def close(self, reason: Exception) -> None:
+        """Make all further reads raise an error. The first reason counts."""
+        self._close_reason = self._close_reason or reason
+        self.wake()
+
+    def read(self) -> Iterator[T]:
+        """Yield values until none is due. Errors: the reason of `close`."""
+        while self._close_reason is None:
+            if not self._is_woken:
+                return
+            self._is_woken = False
+            yield from self.collect()
+        raise self._close_reason
+
+    async def __aiter__(self) -> AsyncGenerator[T, None]:
+        woken = asyncio.Event()
+        self.on_wake = woken.set
+        try:
+            while True:
+                for value in self.read():
+                    yield value
+                woken.clear()
+                await woken.wait()
+        finally:
+            self.release()
