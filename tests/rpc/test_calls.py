@@ -6,7 +6,7 @@ import asyncio
 import gc
 import weakref
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any
 
 import grpc
@@ -25,6 +25,7 @@ from api.errors import (
 from pki.channels import open_channel, open_session_channel
 from pki.manager_channel import open_manager_channel
 from protos.errors import translate_rpc_errors
+from tests.fakes.feeds import ListFeed
 from tests.fakes.small_cluster import until
 from tests.rpc.servers import (
     build_open_server,
@@ -37,7 +38,7 @@ from transport.core import frames
 from transport.core.http2 import Http2Connection
 from transport.core.messages import MESSAGE_LIMIT_BYTES
 from transport.methods import RpcMethod
-from transport.server import RpcServer, ServerCall
+from transport.server import FeedResponse, RpcServer, ServerCall
 
 CREDENTIALS = new_manager_credentials()
 MEGABYTE = bytes(range(256)) * 4096
@@ -129,6 +130,55 @@ async def channel(request: pytest.FixtureRequest, service: Service) -> AsyncIter
             address = await stack.enter_async_context(serve_on_loopback(build_server(service)))
         connect = open_channel if request.param == "grpcio client" else open_manager_channel
         yield await stack.enter_async_context(connect(address, CREDENTIALS))
+
+
+@asynccontextmanager
+async def serve_plain_handlers(feed: ListFeed) -> AsyncIterator[tuple[RpcServer, Any]]:
+    """Yield a server whose handlers are plain functions, and a channel of grpcio to it."""
+    server = build_open_server(CREDENTIALS)
+    server.add_method(RpcMethod("/t/echo"), lambda request, _: request)
+    server.add_method(RpcMethod("/t/crash"), lambda request, _: request[1])
+    server.add_method(
+        RpcMethod("/t/flood", has_response_stream=True),
+        lambda *_: FeedResponse(feed, lambda value: [value]),
+    )
+    async with serve_on_loopback(server) as address, open_channel(address, CREDENTIALS) as channel:
+        yield server, channel
+
+
+async def test_plain_handler_answers_requests_of_all_sizes_and_survives_its_bug():
+    requests = [b"", MEGABYTE * 4, b"x"]
+    async with serve_plain_handlers(ListFeed()) as (_, channel):
+        with pytest.raises(Internal), translate_rpc_errors():
+            await call(channel, "crash", b"")
+
+        assert await asyncio.gather(*(call(channel, "echo", data) for data in requests)) == requests
+
+
+async def test_idle_feed_has_no_task_and_ends_its_call_with_its_reason():
+    feed = ListFeed(b"first", MEGABYTE)
+    async with serve_plain_handlers(feed) as (server, channel):
+        responses = aiter(call(channel, "flood", b""))
+        assert [await anext(responses), await anext(responses)] == [b"first", MEGABYTE]
+        await until(lambda: not server._tasks)
+        feed.add(b"later")
+        assert await anext(responses) == b"later"
+
+        feed.close(NotFound("gone"))
+
+        with pytest.raises(NotFound, match="gone"), translate_rpc_errors():
+            await anext(responses)
+        assert feed.released.is_set()
+
+
+async def test_feed_is_released_when_its_client_leaves():
+    feed = ListFeed(b"first")
+    async with serve_plain_handlers(feed) as (_, channel):
+        await anext(aiter(call(channel, "flood", b"")))
+
+        await channel.close()
+
+        await until(feed.released.is_set)
 
 
 async def test_concurrent_calls_of_all_sizes_get_their_own_responses(channel):

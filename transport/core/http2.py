@@ -13,11 +13,11 @@ from collections.abc import Callable, Iterable
 from typing import Final, Generic, TypeVar
 
 from transport.core import frames
+from transport.core.frame_reader import FrameReader
 from transport.core.frames import (
     ACK,
     END_HEADERS,
     END_STREAM,
-    FRAME_HEADER,
     FRAME_LIMIT_BYTES,
     MAX_31_BITS,
     ErrorCode,
@@ -41,8 +41,6 @@ _WINDOW_STEP_BYTES: Final = 1 << 20
 # incomplete messages could block each other. The unread data of all streams has a limit instead.
 _CONNECTION_WINDOW_BYTES: Final = 16 << 20
 UNREAD_LIMIT_BYTES: Final = 64 << 20
-OVERHEAD_FRAME_LIMIT: Final = 5_000
-"""The frames without content (pings, resets, settings, empty frames) allowed in a second."""
 
 _SETTINGS: Final = frames.pack_settings(
     {
@@ -98,14 +96,10 @@ class Http2Connection(Generic[StreamT]):
         "_changed",
         "_decoder",
         "_last_stream_id",
-        "_missing_preface",
         "_output",
-        "_overhead_frames",
-        "_overhead_since_s",
-        "_partial_block",
-        "_partial_frame",
         "_peer_max_streams",
         "_peer_window_bytes",
+        "_reader",
         "_received_bytes",
         "_send_window_bytes",
         "_unread_bytes",
@@ -119,15 +113,12 @@ class Http2Connection(Generic[StreamT]):
         self.streams: dict[int, StreamT] = {}
         self.has_settings = self.is_going_away = self.may_peer_stall = False
         self._accept_stream = accept_stream
-        self._missing_preface = frames.PREFACE if accept_stream else b""
+        self._reader = FrameReader(is_server=accept_stream is not None)
         self._output = bytearray(b"" if accept_stream else frames.PREFACE)
         self._decoder = BlockDecoder()
         self._block_prefix = EMPTY_TABLE_UPDATE
         self._changed: dict[StreamT, None] = {}  # an ordered set
-        self._partial_frame = b""
-        self._partial_block: tuple[int, int, bytes] | None = None  # flags, stream id, fragments
         self._last_stream_id = self._received_bytes = self._unread_bytes = 0
-        self._overhead_frames, self._overhead_since_s = 0, 0.0
         self._peer_max_streams = MAX_STREAMS
         self._peer_window_bytes = self._send_window_bytes = frames.DEFAULT_WINDOW_BYTES
         self._send_frame(frames.SETTINGS, 0, 0, _SETTINGS)
@@ -145,22 +136,8 @@ class Http2Connection(Generic[StreamT]):
 
     def receive(self, data: bytes, now_s: float) -> Iterable[StreamT]:
         """Process bytes from the peer; return the streams that changed. Errors: Http2Error."""
-        if self._missing_preface:
-            data = self._strip_preface(data)
-        if now_s - self._overhead_since_s > 1:
-            self._overhead_frames, self._overhead_since_s = 0, now_s
-        data = self._partial_frame + data
-        offset, end = 0, len(data)
-        while (start := offset + FRAME_HEADER.size) <= end:
-            size_and_kind, flags, stream_id = FRAME_HEADER.unpack_from(data, offset)
-            size = size_and_kind >> 8
-            if size > FRAME_LIMIT_BYTES:
-                raise Http2Error(f"a frame has {size} bytes", ErrorCode.FRAME_SIZE_ERROR)
-            if start + size > end:
-                break
-            offset = start + size
-            self._on_frame(size_and_kind & 0xFF, flags, stream_id & MAX_31_BITS, data[start:offset])
-        self._partial_frame = data[offset:]
+        for frame in self._reader.read(data, now_s):
+            self._on_frame(*frame)
         return self.take_changed()
 
     def take_changed(self) -> Iterable[StreamT]:
@@ -233,28 +210,17 @@ class Http2Connection(Generic[StreamT]):
         streams, self.streams, self._accept_stream = self.streams, {}, None
         return streams.values()
 
-    def _strip_preface(self, data: bytes) -> bytes:
-        start = data[: len(self._missing_preface)]
-        if not self._missing_preface.startswith(start):
-            raise Http2Error("the client does not speak HTTP/2")
-        self._missing_preface = self._missing_preface[len(start) :]
-        return data[len(start) :]
-
     def _on_frame(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
-        if self._partial_block is not None:
-            self._on_continuation(kind, flags, stream_id, payload)
-        elif not self.has_settings and kind != frames.SETTINGS:
+        if not self.has_settings and kind != frames.SETTINGS:
             raise Http2Error("the first frame is not SETTINGS")
-        elif kind == frames.DATA:
+        if kind == frames.DATA:
             self._on_data(flags, stream_id, payload)
         elif kind == frames.HEADERS:
-            payload = frames.strip_padding(payload) if flags & frames.PADDED else payload
-            payload = frames.strip_priority(payload) if flags & frames.HAS_PRIORITY else payload
-            self._on_block_fragment(flags, stream_id, payload)
+            self._on_headers(flags, stream_id, payload)
         elif kind == frames.WINDOW_UPDATE:
             self._on_window_update(stream_id, frames.parse_integer(payload))
         else:
-            self._count_overhead()
+            self._reader.count_overhead()
             self._on_control_frame(kind, flags, stream_id, payload)
 
     def _on_control_frame(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
@@ -277,7 +243,7 @@ class Http2Connection(Generic[StreamT]):
     def _on_data(self, flags: int, stream_id: int, payload: bytes) -> None:
         data = frames.strip_padding(payload) if flags & frames.PADDED else payload
         if not data and not flags & END_STREAM:
-            self._count_overhead()
+            self._reader.count_overhead()
         self._received_bytes += len(payload)
         if self._received_bytes >= _WINDOW_STEP_BYTES:
             self._send_window_update(0, self._received_bytes)
@@ -299,27 +265,14 @@ class Http2Connection(Generic[StreamT]):
             elif flags & frames.PADDED:
                 self._return_window(stream, len(payload) - len(data))
 
-    def _on_continuation(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
-        assert self._partial_block is not None
-        (first_flags, first_stream_id, block), self._partial_block = self._partial_block, None
-        if kind != frames.CONTINUATION or stream_id != first_stream_id:
-            raise Http2Error("another frame interrupts a header block")
-        if len(block) + len(payload) > HEADERS_LIMIT_BYTES:
-            raise Http2Error("a header block is too long", ErrorCode.ENHANCE_YOUR_CALM)
-        self._count_overhead()
-        self._on_block_fragment(first_flags | flags & END_HEADERS, stream_id, block + payload)
-
-    def _on_block_fragment(self, flags: int, stream_id: int, block: bytes) -> None:
-        if not flags & END_HEADERS:
-            self._partial_block = (flags, stream_id, block)
-            return
+    def _on_headers(self, flags: int, stream_id: int, block: bytes) -> None:
         headers = self._decoder.decode(block)  # even if the stream has ended: it may index headers
         if self._accept_stream and stream_id > self._last_stream_id and stream_id % 2:
             stream = self._on_new_stream(stream_id, self._accept_stream)
         else:
             stream = self._find_stream(stream_id)
         if stream is None:
-            self._count_overhead()
+            self._reader.count_overhead()
             return
         self._changed[stream] = None
         if stream.headers is None:
@@ -377,11 +330,6 @@ class Http2Connection(Generic[StreamT]):
         stream.reset_code = code
         self._changed[stream] = None
         self._remove(stream)
-
-    def _count_overhead(self) -> None:
-        self._overhead_frames += 1
-        if self._overhead_frames > OVERHEAD_FRAME_LIMIT:
-            raise Http2Error("too many frames without content", ErrorCode.ENHANCE_YOUR_CALM)
 
     def _find_stream(self, stream_id: int) -> StreamT | None:
         """Return a stream; None if it has ended, since the peer may not know that yet."""

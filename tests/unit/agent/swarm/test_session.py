@@ -254,6 +254,18 @@ async def test_return_after_a_lost_session_is_spread(harness: SessionHarness) ->
     assert harness.dispatchers.tried == [ONE, TWO]
 
 
+async def test_likely_next_leader_is_tried_first_and_once(harness: SessionHarness) -> None:
+    managers = (*BOTH, ("m3", "10.0.0.3:2377"))
+    message = replace(session_message("s1", managers=managers), successor_address="10.0.0.3:2377")
+    await harness.registered(message=message)
+    harness.managers[ONE].messages.put_nowait(None)
+
+    for _ in range(2):
+        await _advance(harness, 1)
+
+    assert harness.dispatchers.tried == [ONE, "10.0.0.3:2377", TWO]
+
+
 async def test_session_with_a_slow_leader_is_kept(harness: SessionHarness) -> None:
     await harness.registered()
     harness.managers[ONE].answers_heartbeats = False

@@ -14,11 +14,11 @@ from hypothesis import strategies as st
 
 from bench.fuzz.http2_frames import END_HEADERS, PADDED, PREFACE, FrameType, pack, pack_settings
 from bench.fuzz.targets.rpc import FRAME_WORDS
+from transport.core.frame_reader import OVERHEAD_FRAME_LIMIT
 from transport.core.frames import FRAME_LIMIT_BYTES, ErrorCode, Http2Error
 from transport.core.header_blocks import encode_block
 from transport.core.http2 import (
     MAX_STREAMS,
-    OVERHEAD_FRAME_LIMIT,
     STREAM_WINDOW_BYTES,
     UNREAD_LIMIT_BYTES,
     Http2Connection,
