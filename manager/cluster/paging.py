@@ -44,7 +44,7 @@ def _walk_buckets(
 ) -> Iterator[str]:
     """Yield ids in order, beginning with the bucket of `after`."""
     rows = view.rows(table)
-    for bucket in sorted(view.state.tables[table.kind].indexes["bucket"]):
+    for bucket in view.list_keys(table, "bucket"):
         if bucket >= after[:ID_BUCKET_CHARACTERS]:
             ids = rows.list_ids(bucket=bucket)
             yield from sorted(ids if among is None else filter(among.__contains__, ids))

@@ -25,8 +25,7 @@ FREEZE_AFTER_CHANGES: Final = 2_000
 """Surviving objects are frozen after this many changes of the store. That also freezes all other
 objects that are alive at that moment, so it should not happen too often."""
 BULK_CHANGES: Final = 100
-"""The result of a command with this many changes is frozen at once, without a scan. Scanning the
-nodes that it replaces in large persistent maps would add a fifth to its cost."""
+"""The result of a command with this many changes is frozen at once, without a scan."""
 COLLECT_DELAY_S: Final = 10.0
 
 

@@ -14,6 +14,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
+from threading import RLock
 from types import TracebackType
 from typing import Any, Final, TypeVar
 
@@ -59,7 +60,7 @@ class ReplicatedStore:
         self._clock_ns = now_ns
         self._time = LeaderTime()
         self._limits = limits or EntryLimits()
-        self._state = empty_state()
+        self._state = empty_state(RLock())
         self._reader = FieldReader()
         self._watchers = Watchers(self._state.version)
         self._queue = BatchQueue()
@@ -259,7 +260,7 @@ class ReplicatedStore:
         gc.collect(1)
         gc.disable()
         try:
-            state = decode_snapshot(chunks, FieldReader())
+            state = decode_snapshot(chunks, FieldReader(), RLock())
             gc.freeze()
         finally:
             gc.enable()

@@ -6,7 +6,7 @@ Iteration, `by`, `count` and `lookup` are filtered, and cost as much as the stac
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cached_property
 from typing import Any, Final, Generic
 
@@ -129,11 +129,18 @@ class _VisibleSource(Generic[T]):
         return self._source.get(object_id)
 
     def ids(self, index: str, key: str) -> Collection[str]:
-        ids = self._source.ids(index, key)
+        return self._select_visible(self._source.ids(index, key))
+
+    def count(self, index: str, key: str) -> int:
+        return len(self.ids(index, key))
+
+    def intersect(self, keys: Mapping[str, str]) -> Collection[str]:
+        return self._select_visible(self._source.intersect(keys))
+
+    def _select_visible(self, ids: Collection[str]) -> set[str]:
         if len(ids) <= _MAX_CHECKED_IDS:
             return {id_ for id_ in ids if self.is_visible(id_)}
-        fewer, more = sorted((ids, self._visible_ids), key=len)
-        return {id_ for id_ in fewer if id_ in more}
+        return self._visible_ids.intersection(ids)
 
     def all(self) -> Iterable[T]:
         return [item for id_ in self._visible_ids if (item := self._source.get(id_)) is not None]

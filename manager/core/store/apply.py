@@ -9,8 +9,8 @@ from typing import Any, TypeAlias
 from msgspec import Struct
 
 from manager.core.objects.meta import MetaCache, StoredObject
-from manager.core.store.codec import FieldReader, get_codec
-from manager.core.store.command import Action, Command
+from manager.core.store.codec import FieldCodec, FieldReader, get_codec
+from manager.core.store.command import Action, Command, ObjectChange
 from manager.core.store.draft import StoreDraft
 from manager.core.store.errors import UnreadableState
 from manager.core.store.state import StoreState
@@ -54,18 +54,38 @@ def apply(state: StoreState, command: Command, index: int, reader: FieldReader) 
     for kind, changes in groupby(command.changes, attrgetter("kind")):
         codec = get_codec(kind)
         table = draft.table(codec.table)
+        new = None
         for change in changes:
-            old, new = table.get(change.id), None
-            if (old is None) != (change.action is Action.CREATE):
-                raise UnreadableState(
-                    f"{change.action.name.lower()} of {kind} {change.id} does not fit the state"
-                )
-            if change.action is not Action.REMOVE:
+            old = table.get(change.id)
+            base = get_base(codec, change, old, new)
+            if change.action is Action.REMOVE:
+                new = None
+            else:
                 meta = metas[command.time_ns if old is None else old.meta.created_ns]
-                new = reader.read(codec, old, change, command.shared, meta)
+                new = reader.read(codec, base, change, command.shared, meta)
             table.put(change.id, new)
             differences.setdefault((kind, change.id), [old, new])[1] = new
     return freeze(draft, differences, index, command.time_ns)
+
+
+def get_base(
+    codec: FieldCodec, change: ObjectChange, old: StoredObject | None, previous: StoredObject | None
+) -> StoredObject:
+    """Return the object to which a change's fields apply. Errors: UnreadableState.
+
+    old: the stored object with the change's id.  previous: the result of the preceding change.
+    """
+    action = change.action
+    if old is not None:
+        if action is Action.UPDATE or action is Action.REMOVE:
+            return old
+    elif action is Action.CREATE:
+        return codec.blank
+    elif action is Action.COPY and previous is not None:
+        return previous
+    raise UnreadableState(
+        f"{action.name.lower()} of {change.kind} {change.id} does not fit the state"
+    )
 
 
 Differences: TypeAlias = dict[tuple[str, str], list[StoredObject | None]]

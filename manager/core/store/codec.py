@@ -70,7 +70,7 @@ class FieldCodec:
 
     def __init__(self, table: Table[Any]) -> None:
         self.table = table
-        self.blank = table.type(id="")
+        self.blank: StoredObject = table.type(id="")
         fields = structs.fields(table.type)[_BASE_FIELD_COUNT:]
         types = {f.encode_name: f.type for f in fields}
         self.attributes = {f.encode_name: f.name for f in fields}
@@ -194,18 +194,19 @@ class FieldReader:
     def read(
         self,
         codec: FieldCodec,
-        old: StoredObject | None,
+        base: StoredObject,
         encoded: EncodedObject,
         shared: Sequence[Raw],
         meta: Meta,
     ) -> Any:
-        """Return a copy of `old`, or of a blank object, with the encoded fields.
+        """Return a copy of `base` with the encoded id and fields.
 
         Errors:  UnreadableState.
         """
         last_fields = self._last[codec]
-        values: dict[str, Any] = {"id": encoded.id} if old is None else {}
-        values["meta"] = meta
+        values: dict[str, Any] = {"meta": meta}
+        if base.id != encoded.id:  # else the indexes keep sharing the stored string
+            values["id"] = encoded.id
         for name, raw in encoded.own.items():
             last = last_fields.get(name)
             if last is None or last[0] != raw:
@@ -221,7 +222,7 @@ class FieldReader:
                 value = self._decode_shared(codec, name, raw)
                 last = last_fields[name] = raw.copy(), value, codec.attributes[name]
             values[last[2]] = last[1]
-        return structs.replace(codec.blank if old is None else old, **values)
+        return structs.replace(base, **values)
 
     def _decode_shared(self, codec: FieldCodec, name: str, raw: Raw) -> Any:
         """Decode a value once for all fields of its type, such as a spec and its revision's."""

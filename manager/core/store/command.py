@@ -3,6 +3,9 @@
 Layout (msgpack): [schema, [sequence, time_ns, shared, changes]]; a change is [action, kind, id, own
 fields, positions of shared fields]. The schema comes first, so that an older manager can refuse the
 command before it reads unknown content.
+
+From schema 3 on, an object of the same group as the preceding change's may be written as a copy of
+that object, with only the fields that differ. A service's tasks are created in long runs.
 """
 
 from __future__ import annotations
@@ -18,16 +21,17 @@ from manager.core.objects.meta import StoredObject
 from manager.core.store.additions import compute_required_schema
 from manager.core.store.codec import FieldCodec, FieldWriter
 from manager.core.store.errors import NeedsNewerManagers, NewerSchema, UnreadableState
-from manager.core.store.migrate import SCHEMA, migrate_fields, needs_migration
+from manager.core.store.migrate import COPIES_SCHEMA, SCHEMA, migrate_fields, needs_migration
 from manager.core.store.tables import Table
 
 
 class Action(IntEnum):
-    """The effect on an object."""
+    """The effect on an object. COPY occurs only in commands: its event is a CREATE."""
 
     CREATE = 1
     UPDATE = 2
     REMOVE = 3
+    COPY = 4
 
 
 class ObjectChange(Struct, frozen=True, array_like=True, gc=False):
@@ -95,6 +99,8 @@ class CommandWriter:
         self._writer = FieldWriter()
         self._changes: list[ObjectChange] = []
         self._header_bytes = 0
+        # The object of the last change, if that created it.
+        self._last_created: StoredObject | None = None
 
     @property
     def size_bytes(self) -> int:
@@ -117,22 +123,29 @@ class CommandWriter:
         """Drop the changes added since the mark."""
         count, self._header_bytes, writer_mark = mark
         del self._changes[count:]
+        self._last_created = None
         self._writer.rollback_to(writer_mark)
 
     def add(
         self, codec: FieldCodec, old: StoredObject | None, new: StoredObject | None
     ) -> ObjectChange:
         """Add the change from `old` to `new`: a creation without `old`, a removal without `new`."""
-        table = codec.table
+        table, previous = codec.table, self._last_created
+        self._last_created = new if old is None else None
         if new is None:
             assert old is not None
             change = ObjectChange(Action.REMOVE, table.kind, old.id, {}, {})
         else:
-            values = codec.diff(codec.blank if old is None else old, new)
+            if old is not None:
+                action, base = Action.UPDATE, old
+            elif previous and self._schema >= COPIES_SCHEMA and table.is_alike(previous, new):
+                action, base = Action.COPY, previous
+            else:
+                action, base = Action.CREATE, codec.blank
+            values = codec.diff(base, new)
             if self._schema < SCHEMA and compute_required_schema(table, values) > self._schema:
                 raise NeedsNewerManagers(table.kind)
             own, shared_positions = self._writer.write(table, values)
-            action = Action.CREATE if old is None else Action.UPDATE
             change = ObjectChange(action, table.kind, new.id, own, shared_positions)
         self._changes.append(change)
         self._header_bytes += len(change.id) + _CHANGE_OVERHEAD_BYTES

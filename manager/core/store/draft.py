@@ -1,126 +1,68 @@
-"""Copy-on-write drafts of the store's state.
+"""Drafts of the store's state.
 
-Creating a draft is O(1). It reads its own writes, and `freeze` turns it into the next state. The
-original state does not change.
-
-Writes are buffered in a dictionary, and merged into the persistent maps together: when an index is
-read, and at the end. An object that an entry writes several times is thus indexed once.
+Creating a draft is O(1). It keeps its writes in an overlay, and reads them. `freeze` turns it into
+the next state; the original state does not change.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Generic
 
-from immutables import Map
-
-from manager.core.store.state import Ids, StoreState, TableState, with_ids, without_ids
+from manager.core.store.overlay import Overlay
+from manager.core.store.state import StoreState
+from manager.core.store.table_state import TableState
 from manager.core.store.tables import T, Table
 
 
 class TableDraft(Generic[T]):
-    """A draft of one table."""
+    """A draft of one table. `put` writes an object, or removes it if it is None."""
 
-    __slots__ = ("_state", "_writes", "table")
+    __slots__ = ("_base", "_overlay", "_writes", "put", "table")
 
     def __init__(self, base: TableState[T]) -> None:
         self.table: Table[T] = base.table
-        self._state = base
-        self._writes: dict[str, T | None] = {}
+        self._start(base)
+
+    def _start(self, base: TableState[T]) -> None:
+        self._base = base
+        self._overlay = Overlay(base.table)
+        self._writes = self._overlay.objects
+        self.put = self._overlay.put
 
     def get(self, object_id: str) -> T | None:
         """Return the object as last written, or None."""
         writes = self._writes
-        return writes[object_id] if object_id in writes else self._state.objects.get(object_id)
+        return writes[object_id] if object_id in writes else self._base.get(object_id)
 
     def ids(self, index: str, key: str) -> Collection[str]:
         """Return the ids of the objects with this key, in no particular order."""
-        return self.freeze().ids(index, key)
+        ids = self._base.ids(index, key)
+        return self._overlay.merge_ids({index: key}, ids) if self._writes else ids
+
+    def count(self, index: str, key: str) -> int:
+        """Return the number of objects with this key."""
+        return len(self.ids(index, key)) if self._writes else self._base.count(index, key)
+
+    def intersect(self, keys: Mapping[str, str]) -> Collection[str]:
+        """Return the ids of the objects that have a key in each of several indexes."""
+        ids = self._base.intersect(keys)
+        return self._overlay.merge_ids(keys, ids) if self._writes else ids
 
     def all(self) -> Iterable[T]:
         """Return all objects, in no particular order."""
-        return self.freeze().all()
+        return self._overlay.merge_objects(self._base.all()) if self._writes else self._base.all()
 
     def size(self) -> int:
         """Return the number of objects."""
-        return self.freeze().size()
-
-    def put(self, object_id: str, item: T | None) -> None:
-        """Write an object; None removes it."""
-        self._writes[object_id] = item
+        base, writes = self._base, self._writes.items()
+        return base.size() + sum((new is not None) - bool(base.get(id_)) for id_, new in writes)
 
     def freeze(self) -> TableState[T]:
         """Return the table in its current state. The draft stays usable."""
         if self._writes:
-            self._state = _merge_writes(self._state, self._writes)
-            self._writes = {}
-        return self._state
-
-
-def _merge_writes(state: TableState[T], writes: dict[str, T | None]) -> TableState[T]:
-    table, objects = state.table, state.objects.mutate()
-    created: list[T] = []
-    removed: list[T] = []
-    moved: list[tuple[T, T]] = []
-    indexed_values = table.indexed_values
-    for object_id, new in writes.items():
-        old = objects.get(object_id)
-        if new is not None:
-            objects[new.id] = new
-            if old is None:
-                created.append(new)
-            elif indexed_values(old) != indexed_values(new):
-                moved.append((old, new))
-        elif old is not None:
-            del objects[object_id]
-            removed.append(old)
-    is_indexed = not (created or removed or moved)
-    indexes = state.indexes if is_indexed else _reindex(state, created, removed, moved)
-    return TableState(table, objects.finish(), indexes)
-
-
-def _reindex(
-    state: TableState[T], created: list[T], removed: list[T], moved: list[tuple[T, T]]
-) -> dict[str, Map[str, Ids]]:
-    """Return the indexes after these changes. `moved` has objects with a changed indexed field."""
-    indexes = dict(state.indexes)
-    for name, index in state.table.indexes.items():
-        keys, values = index.keys, index.values
-        leaving, entering = removed.copy(), created.copy()
-        for old, new in moved:
-            if values(old) != values(new) and keys(old) != keys(new):
-                leaving.append(old)
-                entering.append(new)
-        if leaving and (ids_by_key := _group_ids(leaving, keys)):
-            indexes[name] = _update_index(indexes[name], ids_by_key, without_ids)
-        if entering and (ids_by_key := _group_ids(entering, keys)):
-            indexes[name] = _update_index(indexes[name], ids_by_key, with_ids)
-    return indexes
-
-
-def _group_ids(items: Iterable[T], keys: Callable[[T], Sequence[str]]) -> dict[str, list[str]]:
-    ids_by_key: dict[str, list[str]] = {}
-    for item in items:
-        for key in keys(item):
-            if key in ids_by_key:
-                ids_by_key[key].append(item.id)
-            else:
-                ids_by_key[key] = [item.id]
-    return ids_by_key
-
-
-def _update_index(
-    sets: Map[str, Ids],
-    ids_by_key: dict[str, list[str]],
-    combine: Callable[[Ids, Sequence[str]], Ids],
-) -> Map[str, Ids]:
-    mutation = sets.mutate()
-    for key, ids in ids_by_key.items():
-        if combined := combine(mutation.get(key, ()), ids):
-            mutation[key] = combined
-        else:
-            del mutation[key]
-    return mutation.finish()
+            self._start(self._base.commit(self._writes))
+        return self._base
 
 
 class StoreDraft:
@@ -146,6 +88,6 @@ class StoreDraft:
         return draft
 
     def freeze(self, *, version: int, sequence: int) -> StoreState:
-        """Return the current state."""
+        """Return the next state. Freezing a second draft of the same state copies its tables."""
         changed = {kind: draft.freeze() for kind, draft in self._tables.items()}
         return StoreState(version, sequence, {**self._base.tables, **changed}, self.schema)

@@ -16,7 +16,7 @@ from typing import TypeAlias, TypeVar
 from msgspec import structs
 
 from manager.core.objects.meta import StoredObject
-from manager.core.store.apply import ApplyResult, Differences, freeze
+from manager.core.store.apply import ApplyResult, Differences, freeze, get_base
 from manager.core.store.codec import FieldReader, get_codec
 from manager.core.store.command import CommandWriter
 from manager.core.store.draft import StoreDraft
@@ -60,6 +60,7 @@ class EntryBuilder:
         self._limits = limits
         self._reader = reader
         self._differences: Differences = {}
+        self._last_stored: StoredObject | None = None
         self._data = b""
 
     @property
@@ -128,7 +129,8 @@ class EntryBuilder:
                     if old is not None and meta.created_ns != old.meta.created_ns:
                         # Followers see a removal followed by a creation as an update.
                         meta = structs.replace(meta, created_ns=old.meta.created_ns)
-                    stored = read(codec, old, change, shared, meta)
+                    base = get_base(codec, change, old, self._last_stored)
+                    stored = self._last_stored = read(codec, base, change, shared, meta)
                     draft.put(change.id, stored)
                 written.append(((table.kind, change.id), old, stored))
         if writer.size_bytes > (limit_bytes := self._limits.max_bytes) and written:

@@ -23,6 +23,9 @@ Step: TypeAlias = Callable[[str, Fields], Fields]
 
 SCHEMA: Final = CLUSTER_SCHEMA
 
+COPIES_SCHEMA: Final = 3
+"""The first schema in which commands and snapshots may write an object as a copy of the last."""
+
 STEPS: Final[Mapping[int, Step]] = {}
 """Steps by the schema that they convert from."""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from operator import attrgetter
 from typing import Any, Generic, Protocol, TypeVar
 
@@ -50,6 +50,14 @@ class RowSource(Protocol[T_co]):
 
     def ids(self, index: str, key: str) -> Collection[str]:
         """Return the ids of the objects with this key, in no particular order."""
+        ...
+
+    def count(self, index: str, key: str) -> int:
+        """Return the number of objects with this key."""
+        ...
+
+    def intersect(self, keys: Mapping[str, str]) -> Collection[str]:
+        """Return the ids of the objects that have a key in each of several indexes."""
         ...
 
     def all(self) -> Iterable[T_co]:
@@ -101,9 +109,7 @@ class Rows(Generic[T]):
         The arguments are names of the table's indexes (`tables.py`). Object names are compared
         case-insensitively; labels are `key` or `key=value`.
         """
-        return [
-            item for object_id in sorted(self._ids(keys)) if (item := self._source.get(object_id))
-        ]
+        return list(filter(None, map(self._source.get, sorted(self._ids(keys)))))
 
     def find(self, **keys: str) -> T | None:
         """Return the first object that `by` would return, or None."""
@@ -112,6 +118,9 @@ class Rows(Generic[T]):
 
     def count(self, **keys: str) -> int:
         """Return the number of objects that `by` would return."""
+        if len(keys) == 1:
+            ((name, key),) = keys.items()
+            return self._source.count(name, self._key(name, key))
         return len(self._ids(keys))
 
     def list_ids(self, **keys: str) -> Collection[str]:
@@ -142,11 +151,7 @@ class Rows(Generic[T]):
         if len(keys) == 1:
             ((name, key),) = keys.items()
             return self._source.ids(name, self._key(name, key))
-        id_sets = [self._source.ids(name, self._key(name, key)) for name, key in keys.items()]
-        ids, *others = sorted(id_sets, key=len)
-        for other in others:
-            ids = [object_id for object_id in ids if object_id in other]
-        return ids
+        return self._source.intersect({name: self._key(name, key) for name, key in keys.items()})
 
     def _key(self, name: str, key: str) -> str:
         return key.lower() if self._table.indexes[name].ignores_case else key
@@ -212,7 +217,7 @@ class View:
 
     def list_keys(self, table: Table[T], index: str) -> list[str]:
         """Return the keys of an index that have objects, sorted."""
-        return sorted(self._state.tables[table.kind].indexes[index])
+        return self._state.tables[table.kind].list_keys(index)
 
     def rows(self, table: Table[T]) -> Rows[T]:
         """Return the objects of one table."""

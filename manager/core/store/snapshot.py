@@ -21,14 +21,15 @@ from manager.core.store.codec import FieldCodec, FieldReader, FieldWriter, get_c
 from manager.core.store.command import decode_envelope
 from manager.core.store.draft import StoreDraft
 from manager.core.store.errors import UnreadableState
-from manager.core.store.migrate import migrate_fields, needs_migration
-from manager.core.store.state import StoreState, TableState, empty_state, ids_of
+from manager.core.store.migrate import COPIES_SCHEMA, migrate_fields, needs_migration
+from manager.core.store.state import StoreState, empty_state
+from manager.core.store.table_state import NO_LOCK, Lock, TableState
 
 FORMAT: Final = "skep-store"
 CHUNK_OBJECTS: Final = 250
 CHUNK_BYTES: Final = 256 * 1024
 _LENGTH_BYTES: Final = 4
-# The objects that are grouped, or merged into the maps, in one step of a few milliseconds.
+# The objects that are grouped, or stored, in one step of a few milliseconds.
 _STEP_OBJECTS: Final = 2_000
 
 _Groups: TypeAlias = dict[str, list[StoredObject]]
@@ -53,12 +54,16 @@ class SnapshotHeader(Struct, frozen=True, tag="head", kw_only=True):
     sequence: int
 
 
-class RowChunk(Struct, frozen=True, tag="rows", kw_only=True):
-    """A batch of objects of one kind."""
+class RowChunk(Struct, frozen=True, tag="rows", kw_only=True, omit_defaults=True):
+    """A batch of objects of one kind.
+
+    With `has_copies`, each row but the first has the fields that differ from the preceding row's.
+    """
 
     kind: str
     shared: list[Raw]
     rows: list[Row]
+    has_copies: bool = False
 
 
 class SnapshotTrailer(Struct, frozen=True, tag="tail", kw_only=True):
@@ -90,15 +95,15 @@ def encode_snapshot(state: StoreState) -> Iterator[bytes]:
     # Objects that change from now on are freed group by group, instead of all at the end.
     del state
     for kind, groups in groups_by_kind.items():
-        yield from _encode_groups(_ChunkWriter(get_codec(kind), schema), groups)
+        has_copies = schema >= COPIES_SCHEMA and any(groups)
+        yield from _encode_groups(_ChunkWriter(get_codec(kind), schema, has_copies), groups)
     yield _encode_frame(schema, SnapshotTrailer(objects=count))
 
 
 def _group_objects(table: TableState[Any]) -> Generator[bytes, None, _Groups]:
-    """Return the objects by group, since each chunk repeats the shared values that it uses."""
+    """Return the objects by group, so that neighbours differ in few fields."""
     groups: defaultdict[str, list[StoredObject]] = defaultdict(list)
-    for count, object_id in enumerate(_sorted_ids(table), 1):
-        item = table.objects[object_id]
+    for count, item in enumerate(filter(None, map(table.get, _sorted_ids(table))), 1):
         groups[table.table.group(item)].append(item)
         if count % _STEP_OBJECTS == 0:
             yield b""
@@ -116,17 +121,18 @@ def _encode_groups(writer: _ChunkWriter, groups: _Groups) -> Iterator[bytes]:
 
 def _sorted_ids(table: TableState[Any]) -> Iterator[str]:
     """Yield the ids in order. Sorting all at once would take too long a step."""
-    buckets = table.indexes["bucket"]
-    for key in sorted(buckets):
-        yield from sorted(ids_of(buckets[key]))
+    for key in table.list_keys("bucket"):
+        yield from sorted(table.ids("bucket", key))
 
 
-def decode_snapshot(chunks: Iterable[bytes], reader: FieldReader) -> StoreState:
+def decode_snapshot(
+    chunks: Iterable[bytes], reader: FieldReader, lock: Lock = NO_LOCK
+) -> StoreState:
     """Decode a snapshot of the current or an older schema; `chunks` may be split anywhere.
 
     Errors:  NewerSchema; UnreadableState for an incomplete or damaged snapshot.
     """
-    loader = _SnapshotLoader(reader)
+    loader = _SnapshotLoader(reader, lock)
     buffer = bytearray()
     for chunk in chunks:
         buffer += chunk
@@ -148,18 +154,22 @@ def _frame_end(buffer: bytearray, offset: int) -> int:
 class _ChunkWriter:
     """Groups objects of one kind into chunks of limited size."""
 
-    def __init__(self, codec: FieldCodec, schema: int) -> None:
+    def __init__(self, codec: FieldCodec, schema: int, has_copies: bool) -> None:
         self._codec = codec
         self._schema = schema
+        self._has_copies = has_copies
         self._reset()
 
     def _reset(self) -> None:
         self._writer = FieldWriter()
+        self._base = self._codec.blank
         self.rows: list[Row] = []
 
     def add(self, item: StoredObject) -> bool:
         """Add an object; return whether the chunk is full."""
-        values = self._codec.diff(self._codec.blank, item)
+        values = self._codec.diff(self._base, item)
+        if self._has_copies:
+            self._base = item
         own, shared_positions = self._writer.write(self._codec.table, values)
         meta = item.meta
         self.rows.append(
@@ -172,7 +182,9 @@ class _ChunkWriter:
     def flush(self) -> bytes:
         """Return the chunk and start the next one."""
         kind = self._codec.table.kind
-        chunk = RowChunk(kind=kind, shared=self._writer.shared, rows=self.rows)
+        chunk = RowChunk(
+            kind=kind, shared=self._writer.shared, rows=self.rows, has_copies=self._has_copies
+        )
         self._reset()
         return _encode_frame(self._schema, chunk)
 
@@ -180,9 +192,9 @@ class _ChunkWriter:
 class _SnapshotLoader:
     """Builds a state from the frames of a snapshot."""
 
-    def __init__(self, reader: FieldReader) -> None:
+    def __init__(self, reader: FieldReader, lock: Lock) -> None:
         self._reader = reader
-        self._draft = StoreDraft(empty_state())
+        self._draft = StoreDraft(empty_state(lock))
         self._header: SnapshotHeader | None = None
         self._metas: dict[Meta, Meta] = {}
         self._count = self._unmerged_count = 0
@@ -220,14 +232,18 @@ class _SnapshotLoader:
         table, rows = self._draft.table(codec.table), chunk.rows
         if needs_migration(schema):
             rows = [_migrate_row(row, chunk, schema) for row in rows]
+        base = codec.blank
         for row in rows:
             meta = Meta(row.version_index, row.created_ns, row.updated_ns)
             meta = self._metas.setdefault(meta, meta)
-            table.put(row.id, self._reader.read(codec, None, row, chunk.shared, meta))
+            item = self._reader.read(codec, base, row, chunk.shared, meta)
+            table.put(row.id, item)
+            if chunk.has_copies:
+                base = item
         self._count += len(rows)
         self._unmerged_count += len(rows)
         if self._unmerged_count >= _STEP_OBJECTS:
-            self._draft.freeze(version=0, sequence=0)
+            self._draft = StoreDraft(self._draft.freeze(version=0, sequence=0))
             self._metas.clear()
             self._unmerged_count = 0
 

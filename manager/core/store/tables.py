@@ -82,7 +82,7 @@ class Table(Generic[T]):
     `name` returns an object's unique name; None for kinds without unique names. Fields in `shared`
     have equal values in many objects, and are written and kept once. `interners` maps fields to
     functions that intern their values, to save memory. Objects with the same `group` tend to have
-    the same shared values, so a snapshot keeps them together.
+    the same values, so a snapshot keeps them together.
     """
 
     kind: str
@@ -94,14 +94,14 @@ class Table(Generic[T]):
     interners: Mapping[str, Callable[[Any], Any]] = field(default_factory=dict)
     conflict_error: Callable[[str], NameConflict] = lambda _: NameConflict()
     not_found_error: Callable[[str], NotFound] | None = None
-    indexed_values: Callable[[T], object] = field(init=False)
 
     def __post_init__(self) -> None:
-        """Add the index `bucket`, and derive the getter of all indexed fields."""
-        indexes = {"bucket": _BUCKET, **self.indexes}
-        indexed = sorted({name for index in indexes.values() for name in index.fields})
-        object.__setattr__(self, "indexes", indexes)
-        object.__setattr__(self, "indexed_values", attrgetter(*indexed))
+        """Add the index `bucket`."""
+        object.__setattr__(self, "indexes", {"bucket": _BUCKET, **self.indexes})
+
+    def is_alike(self, other: StoredObject, item: T) -> bool:
+        """Return whether another object, of any kind, is in the same group as one of this table."""
+        return type(other) is self.type and self.group(other) == self.group(item) != ""
 
     def not_found(self, object_id: str) -> NotFound:
         """Return the error for a missing object."""

@@ -157,7 +157,7 @@ class StoreModel(RuleBasedStateMachine):
     def indexes_match_a_full_scan(self) -> None:
         for table in self.state.tables.values():
             for name, index in table.table.indexes.items():
-                actual = {key: set(table.ids(name, key)) for key in table.indexes[name]}
+                actual = {key: set(table.ids(name, key)) for key in table.list_keys(name)}
                 expected: dict[str, set[str]] = {}
                 for item in table.all():
                     for key in index.keys(item):

@@ -17,7 +17,7 @@ from manager.cluster.services.remove import remove_service
 from manager.core.dispatcher.node_status import mark_down, mark_unknown
 from manager.core.scheduler.layout import EligibleNodeTree
 from manager.core.scheduler.node_info import NodeInfo
-from manager.core.store.state import TableState
+from manager.core.store.table_state import TableState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas, spec
 

@@ -14,7 +14,8 @@ from manager.access.core.view import ScopedView
 from manager.core.objects.owners import get_owner
 from manager.core.store.migrate import SCHEMA
 from manager.core.store.query import View
-from manager.core.store.state import StoreState, TableState
+from manager.core.store.state import StoreState
+from manager.core.store.table_state import TableState
 from manager.core.store.transaction import Transaction
 from tests.unit.manager.core.store.builders import service, state_after, task
 

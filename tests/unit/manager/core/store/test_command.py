@@ -11,8 +11,10 @@ from manager.core.objects.revision import Revision
 from manager.core.store.apply import apply
 from manager.core.store.codec import FieldReader
 from manager.core.store.command import Action, decode_command
+from manager.core.store.entry import EntryBuilder, EntryLimits
 from manager.core.store.errors import NewerSchema, UnreadableState
 from manager.core.store.migrate import SCHEMA, migrate_fields
+from manager.core.store.query import View
 from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
 from tests.unit.manager.core.store.builders import (
@@ -156,6 +158,7 @@ def test_garbage_is_refused(data: bytes) -> None:
         ([1, "task", "x", {"slot": "one"}, {}], "task.slot: Expected `int`"),
         ([1, "task", "x", {}, {"spec": 4}], "no shared value 4"),
         ([2, "task", "x", {"slot": 1}, {}], "update of task x does not fit the state"),
+        ([4, "task", "x", {}, {}], "copy of task x does not fit the state"),
         ([3, "task", "x", {}, {}], "remove of task x does not fit the state"),
     ],
 )
@@ -179,3 +182,48 @@ def test_migration_applies_every_step_in_order() -> None:
     assert {"b": 5, "kind": "task"} == {
         name: msgspec.msgpack.decode(raw) for name, raw in migrated.items()
     }
+
+
+def test_new_tasks_of_a_service_are_copies_of_the_preceding_one() -> None:
+    other = service("s2", "db")
+    tasks = [
+        replace(task("t1", WEB, slot=1), attempt=2),
+        task("t2", WEB, slot=2),
+        task("t3", other, slot=1),
+    ]
+    state = state_after(lambda tx: tx.raise_schema(SCHEMA))
+
+    data = encode_entry(state, *(lambda tx, new=new: tx.tasks.create(new) for new in tasks))
+
+    first, second, third = decode_command(data).changes
+    assert (first.action, second.action, third.action) == (
+        Action.CREATE,
+        Action.COPY,
+        Action.CREATE,
+    )
+    assert (set(second.own), second.shared_positions) == ({"slot", "attempt"}, {})
+    events = apply_entry(state, data, 2).events
+    assert [replace(event.object, meta=tasks[0].meta) for event in events] == tasks
+    assert {event.action for event in events} == {Action.CREATE}
+
+
+def test_older_schema_has_no_copies() -> None:
+    data = encode_entry(
+        empty_state(), *(lambda tx, i=i: tx.tasks.create(task(i, WEB)) for i in "ab")
+    )
+
+    assert {change.action for change in decode_command(data).changes} == {Action.CREATE}
+
+
+def test_task_after_a_failed_change_is_no_copy_of_that_changes_task() -> None:
+    state = state_after(lambda tx: tx.raise_schema(SCHEMA))
+    builder = EntryBuilder(state, NOW_NS, EntryLimits(), FieldReader())
+    invalid = replace(task("t2", WEB, slot=2), attempt="two")
+
+    builder.run(lambda tx: tx.tasks.create(task("t1", WEB, slot=1)))
+    with pytest.raises(UnreadableState):
+        builder.run(lambda tx: tx.tasks.create(invalid))
+    builder.run(lambda tx: tx.tasks.create(task("t3", WEB, slot=2)))
+
+    tasks = View(apply_entry(state, builder.encode(), 2).state).tasks
+    assert [(stored.id, stored.slot) for stored in tasks] == [("t1", 1), ("t3", 2)]

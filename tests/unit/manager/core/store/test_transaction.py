@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import suppress
 
 import pytest
@@ -15,7 +14,7 @@ from manager.core.store.draft import StoreDraft
 from manager.core.store.entry import EntryBuilder, EntryFull, EntryLimits
 from manager.core.store.errors import ChangeTooLarge, UnreadableState
 from manager.core.store.query import View
-from manager.core.store.state import MAX_TUPLE_IDS, empty_state
+from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
 from tests.unit.manager.core.store.builders import NOW_NS, apply_entry, service, state_after, task
 
@@ -191,27 +190,3 @@ def test_a_view_does_not_change() -> None:
 
     assert ["s1"] == [s.id for s in view.services]
     assert 1 == view.version == view.services.require("s1").meta.version_index
-
-
-def test_index_form_depends_only_on_its_size() -> None:
-    """Small sets are tuples and large ones maps; equal states must compare equal."""
-    ids = [f"t{number:03}" for number in range(MAX_TUPLE_IDS * 3)]
-
-    def create(task_ids: list[str]) -> Callable[[Transaction], None]:
-        def change(tx: Transaction) -> None:
-            for task_id in task_ids:
-                tx.tasks.create(task(task_id, WEB))
-
-        return change
-
-    def remove(tx: Transaction) -> None:
-        for task_id in ids[MAX_TUPLE_IDS:]:
-            tx.tasks.remove(task_id)
-
-    grown = state_after(create(ids))
-    assert ids == [stored.id for stored in View(grown).tasks.by(service="s1")]
-
-    shrunk = state_after(remove, state=grown, index=2)
-
-    few = state_after(create(ids[MAX_TUPLE_IDS - 1 :: -1]))
-    assert shrunk.tables["task"].indexes == few.tables["task"].indexes
