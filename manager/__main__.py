@@ -22,6 +22,7 @@ import uvloop
 from api.errors import SkepError
 from manager.overload.stop import stop_on_signal
 from manager.startup.options import InitConfig, parse_init_config, parse_options
+from process.enum_lookup import remove_enum_lookup_hook
 from process.error_groups import unwrap_group
 from process.gc_tuning import freeze_imports
 from process.logs import configure_logging
@@ -44,6 +45,7 @@ def main() -> int:
     faulthandler.enable()  # a crash in C code would otherwise leave no trace
     os.umask(0o077)
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
+    remove_enum_lookup_hook()
     # These imports are slow, and --help does not need them.
     with freeze_imports():
         from manager import wiring  # noqa: PLC0415
