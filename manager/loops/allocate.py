@@ -12,7 +12,7 @@ from api.types.cluster_networks import Endpoint
 from api.types.tasks import TaskState
 from manager.core.allocator.addresses import AddressesExhausted
 from manager.core.allocator.allocation import Allocation, has_same_allocations, holds_addresses
-from manager.core.allocator.tasks import allocate_task, needs_addresses
+from manager.core.allocator.tasks import allocate_task, has_addresses, needs_addresses
 from manager.core.dispatcher.node_status import mark_mesh_error
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
@@ -72,7 +72,9 @@ class AllocateLoop:
         is_deleted = event.action is Action.REMOVE
         match event.object:
             case Task() as task:
-                self._on_task_event(event.old, task, is_deleted=is_deleted)
+                if is_deleted or _is_new(task) or has_addresses(task):
+                    self._on_task_event(event, task, is_deleted=is_deleted)
+                return
             case Service() as service:
                 self._on_service_event(event.old, service, is_deleted=is_deleted)
             case Network() as network:
@@ -130,7 +132,7 @@ class AllocateLoop:
                 self._pending_nodes[node.id] = None
             await time_slice.yield_if_over()
         for task in view.tasks.scan():
-            if task.networks:
+            if has_addresses(task):
                 allocation.record_task(task)
             if _is_new(task):
                 self._pending_tasks[task.id] = None
@@ -138,12 +140,13 @@ class AllocateLoop:
         self._gateways = GatewayAllocator(allocation, self._clock)
         self._gateways.resync(view)
 
-    def _on_task_event(self, old: Task | None, task: Task, *, is_deleted: bool) -> None:
-        if is_deleted or (task.networks and not has_same_allocations(old, task)):
+    def _on_task_event(self, event: StoreEvent, task: Task, *, is_deleted: bool) -> None:
+        if is_deleted or (task.networks and not has_same_allocations(event.old, task)):
             self._allocation.record_task(task, is_deleted=is_deleted)
             self._should_retry |= is_deleted or not holds_addresses(task)
         if not is_deleted and _is_new(task):
             self._pending_tasks[task.id] = None
+        self._gateways.on_event(event, self._store.view())
 
     def _on_service_event(self, old: Service | None, service: Service, *, is_deleted: bool) -> None:
         self._allocation.record_service(service, is_deleted=is_deleted)

@@ -23,7 +23,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import Action
-from manager.core.orchestrator.apply_actions import apply_action
+from manager.core.orchestrator.apply_actions import apply_actions
 from manager.core.orchestrator.draft import get_slot_key
 from manager.core.orchestrator.omitted_slots import MAX_SLOTS_PER_PASS, SlotKey
 from manager.core.orchestrator.reconcile import reconcile
@@ -342,8 +342,7 @@ def _build_actions_change(
 
     def change(tx: Transaction) -> None:
         if _is_unchanged(planned_service, tx.services.get(service_id)):
-            for action in actions:
-                apply_action(tx, action)
+            apply_actions(tx, actions)
 
     return change
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from itertools import chain, islice
 
 import structlog
@@ -18,7 +18,13 @@ from manager.core.objects.claim import Claim
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.constraint import is_met
-from manager.core.scheduler.place import Assignment, Decision, Unschedulable
+from manager.core.scheduler.place import (
+    ASSIGNED_MESSAGE,
+    CONFIRMED_MESSAGE,
+    Assignment,
+    Decision,
+    Unschedulable,
+)
 from manager.core.scheduler.recheck import DecisionValidator
 from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
 from manager.core.store.apply import StoreEvent
@@ -189,6 +195,10 @@ def _build_decisions_change(
         validator = DecisionValidator(cached_node)
         tasks, nodes, timestamp = tx.tasks, tx.nodes, to_api_time(tx.now_ns)
         has_policy = get_access_policy(tx) is not None
+        statuses = {
+            message: TaskStatus(Timestamp=timestamp, State=TaskState.ASSIGNED, Message=message)
+            for message in (ASSIGNED_MESSAGE, CONFIRMED_MESSAGE)
+        }
         for decision in decisions:
             task = tasks.get(decision.task_id)
             if isinstance(decision, Unschedulable):
@@ -198,7 +208,7 @@ def _build_decisions_change(
                 task is not None
                 and validator.is_still_valid(task, nodes.get(decision.node_id))
                 and (not has_policy or _is_allowed_by_scope(tx, task, decision.node_id))
-                and (assigned := reserve_node(tx, _assign(task, decision, timestamp)))
+                and (assigned := reserve_node(tx, _assign(task, decision, statuses)))
             ):
                 tasks.update(assigned)
             else:
@@ -219,10 +229,10 @@ def _record_reason(tx: Transaction, task: Task, reason: str) -> None:
         tx.tasks.update(replace(task, status=replace(task.status, Err=reason)))
 
 
-def _assign(task: Task, decision: Assignment, timestamp: str) -> Task:
+def _assign(task: Task, decision: Assignment, statuses: Mapping[str, TaskStatus]) -> Task:
     return replace(
         task,
         node_id=decision.node_id,
         generic_resources=decision.generic_resources,
-        status=TaskStatus(Timestamp=timestamp, State=TaskState.ASSIGNED, Message=decision.message),
+        status=statuses[decision.message],
     )

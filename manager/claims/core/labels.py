@@ -30,7 +30,8 @@ def is_stateful(spec: ServiceSpec) -> bool:
 def is_stateful_task(task: Task) -> bool:
     """Return whether a task was created from the spec of a stateful service."""
     return (
-        bool(parse_stateful_label(task.service_labels))
+        LABEL in task.service_labels
+        and bool(parse_stateful_label(task.service_labels))
         and task.slot > 0
         and task.job_iteration is None
     )

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from operator import attrgetter
+
 from msgspec.structs import replace
 
 from api.types.cluster_networks import Endpoint, NetworkAttachmentConfig, PublishMode
@@ -14,6 +16,7 @@ from manager.core.objects.task import Task, TaskNetwork
 
 PENDING_MESSAGE = "pending task scheduling"
 
+_get_addresses = attrgetter("addresses")
 _NO_NETWORKS: list[TaskNetwork] = []
 """Shared by all tasks without cluster networks; never change it."""
 
@@ -67,6 +70,11 @@ def needs_addresses(task: Task, service: Service) -> bool:
     return is_on_ingress(service.spec) or any(
         target not in NODE_LOCAL_NETWORKS for target in targets
     )
+
+
+def has_addresses(task: Task) -> bool:
+    """Return whether a task was given an address on any network."""
+    return any(map(_get_addresses, task.networks))
 
 
 def _build_node_local_attachments(task: Task) -> list[TaskNetwork]:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from itertools import groupby
+from operator import attrgetter
 from typing import assert_never
 
 from msgspec.structs import replace
@@ -33,6 +36,25 @@ from process.times import to_api_time
 REJECTED_MESSAGE = "task rejected by constraint enforcer"
 ROLLBACK_AUTHOR = "failed update"
 
+_TEMPLATE_FIELDS = attrgetter(
+    "service_id", "spec", "service_labels", "status", "networks", "endpoint"
+)
+
+
+def apply_actions(tx: Transaction, actions: Iterable[Action]) -> None:
+    """Apply planned actions in order. Consecutive new tasks share the work that is the same."""
+    for template, run in groupby(actions, _get_template_fields):
+        if template is None:
+            for action in run:
+                apply_action(tx, action)
+        else:
+            _create_tasks(tx, [action.task for action in run if isinstance(action, CreateTask)])
+
+
+def _get_template_fields(action: Action) -> object:
+    """Return all that the preparation of a new task depends on; None for other actions."""
+    return _TEMPLATE_FIELDS(action.task) if isinstance(action, CreateTask) else None
+
 
 def apply_action(tx: Transaction, action: Action) -> None:
     """Apply a planned action, if it is still valid.
@@ -41,7 +63,7 @@ def apply_action(tx: Transaction, action: Action) -> None:
     """
     match action:
         case CreateTask(new_task):
-            _create_task(tx, new_task)
+            _create_tasks(tx, [new_task])
         case SetDesiredState(task_id, state):
             task = tx.tasks.get(task_id)
             if task is not None and task.desired_state < state:
@@ -62,12 +84,22 @@ def apply_action(tx: Transaction, action: Action) -> None:
             _apply_service_action(tx, action)
 
 
-def _create_task(tx: Transaction, task: Task) -> None:
-    """Create a task. It goes directly to PENDING if it needs no addresses from the allocator."""
-    service = tx.services.get(task.service_id)
-    if service is not None:
+def _create_tasks(tx: Transaction, tasks: list[Task]) -> None:
+    """Create tasks with equal template fields: as PENDING, if they need no addresses."""
+    service, rows = tx.services.get(tasks[0].service_id), tx.tasks
+    if service is None:
+        return
+    first = allocate_task(with_wire_version(tx, tasks[0]), service)
+    for task in tasks:
         adopt_slot(tx, task)
-        tx.tasks.create(allocate_task(with_wire_version(tx, task), service))
+        prepared = replace(
+            task,
+            service_labels=first.service_labels,
+            status=first.status,
+            networks=first.networks,
+            endpoint=first.endpoint,
+        )
+        rows.create(prepared)
 
 
 def _reload_task(tx: Transaction, action: ReloadTask) -> None:

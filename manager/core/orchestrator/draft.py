@@ -71,6 +71,7 @@ class ServiceDraft:
         self._reloads: list[Action] = []
         self._wake_times_ns: list[int] = []
         self._slots: dict[SlotKey, list[Task]] | None = None
+        self._template: tuple[Service, Task] | None = None
 
     @property
     def service(self) -> Service:
@@ -198,22 +199,19 @@ class ServiceDraft:
         """
         if self.view.unmet_dependencies:
             desired = TaskState.READY
-        task = new_task(
-            self.view,
-            self._new_id(),
-            self.now_ns,
-            desired=desired,
-            slot=slot,
-            node_id=node_id,
-            version=version or self.view.stable,
-        )
+        task = self._get_template(version or self.view.stable or self.service)
         if self.view.rollout is not None and version is self.service:
             task = _with_port_timeout(task, self.view.rollout)
         elif drained_node_id and desired is TaskState.RUNNING:
             task = _with_port_timeout(task, None)
         self._slots = None
-        self._tasks[task.id] = replace(
+        task_id = self._new_id()
+        self._tasks[task_id] = replace(
             task,
+            id=task_id,
+            desired_state=desired,
+            slot=slot,
+            node_id=node_id,
             start_ns=start_ns,
             attempt=attempt,
             restart_times_ns=list(restart_times_ns),
@@ -221,6 +219,13 @@ class ServiceDraft:
             drained_node_id=drained_node_id,
             ending_task_id=ending_task_id,
         )
+
+    def _get_template(self, version: Service) -> Task:
+        """Return the task that new tasks of a version are copied from, so they share its values."""
+        if self._template is None or self._template[0] is not version:
+            task = new_task(self.view, "", self.now_ns, desired=self.target_state, version=version)
+            self._template = version, task
+        return self._template[1]
 
     def set_desired_state(self, task: Task, state: TaskState) -> None:
         """Plan a change of a task's desired state."""
