@@ -52,7 +52,7 @@ from engine.containers.remove import remove
 from engine.overlay.gateway import close_gateway
 from engine.ports.attachments import NoAttachments
 from engine.wiring import Engine
-from pki.channels import Credentials, open_session_channel
+from pki.channels import Credentials, open_session_channel, open_upload_channel
 from pki.manager_channel import open_local_session_channel
 from process.clock import Clock
 from transport.any_stub import AnyChannel
@@ -106,11 +106,15 @@ def new_node(
         )
     )
 
-    def open_channel(address: str, credentials: Credentials) -> AnyChannel:
+    def open_channel(
+        open_remote: Callable[[str, Credentials], AnyChannel],
+        address: str,
+        credentials: Credentials,
+    ) -> AnyChannel:
         # The node of a swarm's only manager then never loads grpcio, which takes 17 MB.
         if nodes[0].is_own_manager(address):
             return open_local_session_channel(address, credentials)
-        return open_session_channel(address, credentials)
+        return open_remote(address, credentials)
 
     counters = KernelCounters(lambda: list_task_processes(engine.containers.store.all()), clock)
     node = SwarmNode(
@@ -118,7 +122,10 @@ def new_node(
             file=file,
             certificates=certificates,
             launcher=launcher,
-            dispatchers=GrpcDispatchers(open_channel),
+            dispatchers=GrpcDispatchers(
+                partial(open_channel, open_session_channel),
+                partial(open_channel, open_upload_channel),
+            ),
             clock=clock,
             random=random,
             describe=describe,

@@ -24,6 +24,9 @@ _SESSION_OPTIONS = (
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", 1 << 20),
 )
+# The kernel applies TCP_USER_TIMEOUT also while the peer's socket has no room. An upload fills that
+# socket in any stall of the manager, so it gets as long as managers give each other.
+_UPLOAD_OPTIONS = (("grpc.keepalive_timeout_ms", 20_000),)
 _CLIENT_OPTIONS = (
     ("grpc.max_send_message_length", MESSAGE_LIMIT_BYTES),
     ("grpc.max_receive_message_length", MESSAGE_LIMIT_BYTES),
@@ -70,6 +73,11 @@ def open_channel(
     )
     options = list(dict((*_CLIENT_OPTIONS, *overrides)).items())
     return grpc.aio.secure_channel(address, channel_credentials, options=options)
+
+
+def open_upload_channel(address: str, credentials: Credentials) -> grpc.aio.Channel:
+    """Return a channel for bulk data, which outlasts a stall of the manager."""
+    return open_channel(address, credentials, _UPLOAD_OPTIONS)
 
 
 def open_session_channel(address: str, credentials: Credentials) -> grpc.aio.Channel:

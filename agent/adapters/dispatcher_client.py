@@ -42,7 +42,7 @@ from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from api.types.tasks import TaskStatus
 from api.types.usage import UsageReport
-from pki.channels import CONNECT_TIMEOUT_S, Credentials, open_session_channel
+from pki.channels import CONNECT_TIMEOUT_S, Credentials, open_session_channel, open_upload_channel
 from pki.handshake_errors import diagnose_handshake
 from protos.connections import to_wire as connections_to_wire
 from protos.errors import translate_rpc_errors
@@ -71,17 +71,21 @@ _AVAILABILITIES = {
 
 
 class GrpcDispatchers:
-    """Implements `DispatcherClientFactory`."""
+    """Implements `DispatcherClientFactory`, with one channel for a session and one for each log."""
 
     def __init__(
-        self, open_channel: Callable[[str, Credentials], AnyChannel] = open_session_channel
+        self,
+        open_channel: Callable[[str, Credentials], AnyChannel] = open_session_channel,
+        open_log_channel: Callable[[str, Credentials], AnyChannel] = open_upload_channel,
     ) -> None:
         self._open_channel = open_channel
+        self._open_log_channel = open_log_channel
 
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return a client of the dispatcher at host:port."""
         return _GrpcDispatcher(
-            partial(self._open_channel, address, credentials),
+            self._open_channel(address, credentials),
+            partial(self._open_log_channel, address, credentials),
             partial(diagnose_handshake, address, credentials),
         )
 
@@ -91,11 +95,12 @@ class _GrpcDispatcher:
 
     def __init__(
         self,
-        open_channel: Callable[[], AnyChannel],
+        channel: AnyChannel,
+        open_log_channel: Callable[[], AnyChannel],
         diagnose: Callable[[], Awaitable[SkepError | None]],
     ) -> None:
-        self._open_channel = open_channel
-        self._channel = open_channel()
+        self._channel = channel
+        self._open_log_channel = open_log_channel
         self._diagnose = diagnose
         self._stub = AnyStub(self._channel, "skep.v1.Dispatcher")
         self._overlay = AnyStub(self._channel, "skep.v1.Overlay")
@@ -313,7 +318,7 @@ class _GrpcDispatcher:
         self, session_id: str, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
     ) -> None:
         """Stream a subscription's logs on a connection of its own, apart from the heartbeats."""
-        async with self._open_channel() as channel:
+        async with self._open_log_channel() as channel:
             call = AnyStub(channel, "skep.v1.Logs").Publish()
             with translate_rpc_errors():
                 await _write_log_messages(call, session_id, subscription_id, messages)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from agent.tunnel.server import TunnelServer
-from pki.channels import Credentials, open_channel
+from pki.channels import Credentials, open_upload_channel
 from process.tasks import cancel
 from protos.errors import translate_rpc_errors
 from protos.skep.v1.tunnel_pb2 import RequestHead
@@ -27,7 +27,7 @@ async def serve_tunnel(server: TunnelServer, address: str, credentials: Credenti
 
     tunnel = Multiplexer(on_request)
     try:
-        async with open_channel(address, credentials) as channel:
+        async with open_upload_channel(address, credentials) as channel:
             with translate_rpc_errors():
                 await tunnel.receive(AnyStub(channel, "skep.v1.Tunnel").Connect(tunnel.send()))
     finally:

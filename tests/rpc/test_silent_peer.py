@@ -18,7 +18,7 @@ import pytest
 
 from api.errors import Unavailable
 from pki import channels
-from pki.channels import open_channel
+from pki.channels import open_channel, open_upload_channel
 from pki.manager_channel import open_manager_channel
 from protos.errors import translate_rpc_errors
 from tests.fakes.small_cluster import until
@@ -29,6 +29,7 @@ from transport.methods import RpcMethod
 _LIMIT_S = 6.5
 _SLOW_BYTES_PER_S = 350_000
 _DOWNLOAD_BYTES = 1_500_000
+_UPLOAD_BYTES = 4_000_000  # more than the relay's socket holds
 _SO_ATTACH_FILTER = 26
 _DROP_ALL = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))  # BPF: return 0
 
@@ -179,8 +180,11 @@ async def test_streams_outlast_an_idle_node_and_a_stalled_manager(monkeypatch) -
     async with (
         open_stream(open_channel) as node,
         open_stream(open_channel) as waiting_node,
+        open_stream(open_upload_channel) as uploading_node,
         open_stream(open_manager_channel) as manager,
     ):
+        uploading_node.relay.freeze()
+        upload = uploading_node.channel.unary_unary("/t/Download")(bytes(_UPLOAD_BYTES))
         waiting_node.relay.freeze()
         manager.relay.freeze()
 
@@ -190,5 +194,6 @@ async def test_streams_outlast_an_idle_node_and_a_stalled_manager(monkeypatch) -
 
         assert not node.ended.is_set()
         assert waiting_node.channel.get_state() is grpc.ChannelConnectivity.READY
+        assert not upload.done()
         assert not manager.ended.is_set()
         assert manager.channel.get_connection() is not None
