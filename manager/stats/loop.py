@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from typing import Any
 
-from api.types.usage import UsageSample
+from api.types.usage import Usage, UsageSample
 from manager.core.store.query import Rows
 from manager.stats.core.series import RETENTION_S, SeriesTable
 from manager.stats.core.store import StatsStore
-from manager.stats.scan import sum_tasks
+from manager.stats.core.sums import UsageSum
 from manager.store.replicated_store import ReplicatedStore
 from process.batches import iter_batches
 from process.clock import Clock
 
 _SUM_INTERVAL_S = 5.0
 _SUMS_PER_PRUNE = 12
+_TASKS_PER_BATCH = 500
 
 
 class StatsLoop:
@@ -31,6 +32,7 @@ class StatsLoop:
 
     async def run(self) -> None:
         """Record and prune until cancelled; a large cluster does so as rarely as it samples."""
+        self._stats.update_period(len(self._store.view().tasks), self._clock.now_s())
         while True:
             for _ in range(_SUMS_PER_PRUNE):
                 await self._clock.sleep(self._interval_s)
@@ -39,15 +41,21 @@ class StatsLoop:
 
     async def record_services(self) -> None:
         """Add the sum of each service's tasks to its history."""
-        view, now_s = self._store.view(), self._clock.now_s()
-        async for services in iter_batches(view.services):
+        now_s = self._clock.now_s()
+        async for services in iter_batches(self._store.view().services):
             for service in services:
-                tasks = map(view.tasks.require, view.tasks.list_ids(service=service.id))
-                total = await sum_tasks(self._stats, tasks, now_s)
-                if (usage := total.usage) is not None:
+                if (usage := await self._sum_service(service.id, now_s)) is not None:
                     self._stats.services.add(
                         service.id, UsageSample(usage, self._interval_s), now_s
                     )
+
+    async def _sum_service(self, service_id: str, now_s: float) -> Usage | None:
+        """Return the usage of a service's tasks; None if tasks run, but none has a sample."""
+        total = UsageSum(self._stats, now_s)
+        task_ids = self._store.view().tasks.list_ids(service=service_id)
+        async for batch in iter_batches(task_ids, _TASKS_PER_BATCH):
+            total.add(filter(None, map(self._store.view().tasks.get, batch)))
+        return total.usage
 
     async def prune(self) -> None:
         """Forget removed objects, and objects without a sample in the last hour."""

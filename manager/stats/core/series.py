@@ -1,6 +1,6 @@
 """Time series of usage, packed into one `bytearray` for each object.
 
-    header: newest sample, totals │ oldest point │ … │ newest point
+    header: newest sample, totals, newest point │ oldest point │ … │ second newest point
 
 A point is the mean usage in one step of time, as four 32-bit floats, or NaNs for a step without
 samples. A series grows by a point each step until it covers an hour. Python objects for the same
@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import math
 import struct
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec import Struct
@@ -19,10 +20,11 @@ from api.types.usage import Usage, UsageSample
 
 RETENTION_S: Final = 3600
 
-# The newest sample's time, window and usage; the seconds of samples in the newest point; totals.
-_HEADER = struct.Struct("=df4ff3d")
+# The newest sample's time, window and usage; totals; the newest point, and its seconds of samples.
+_HEADER = struct.Struct("=df4f3d4ff")
 _SAMPLE = struct.Struct("=df4f")
 _POINT = struct.Struct("=4f")
+_NEWEST_POINT = slice(_HEADER.size - _POINT.size - 4, _HEADER.size - 4)
 _GAP = _POINT.pack(*[math.nan] * 4)
 
 
@@ -62,30 +64,35 @@ class SeriesTable:
         receive, transmit = usage.receive_bytes_per_s, usage.transmit_bytes_per_s
         row = self._rows.get(object_id)
         if row is None:
-            row = self._rows[object_id] = bytearray(_HEADER.size + _POINT.size)
-            weight_s = cpu_s = received = transmitted = 0.0
-        else:
-            last_s, _, _, _, _, _, weight_s, cpu_s, received, transmitted = _HEADER.unpack_from(row)
-            if time_s <= last_s:
-                return
-            if steps := int(time_s // self.step_s - last_s // self.step_s):
-                row = self._rows[object_id] = self._advance(row, steps, sample)
-                weight_s = 0.0
+            row = self._rows[object_id] = bytearray(_HEADER.pack(-math.inf, *[0] * 13))
+        (
+            last_s, _, _, _, _, _, cpu_s, received, transmitted,
+            mean_cpu, mean_memory, mean_receive, mean_transmit, weight_s,
+        ) = _HEADER.unpack_from(row)  # fmt: skip
+        if time_s <= last_s:
+            return
+        if weight_s and (steps := time_s // self.step_s - last_s // self.step_s):
+            row = self._rows[object_id] = self._advance(row, int(steps), sample)
+            mean_cpu = mean_memory = mean_receive = mean_transmit = weight_s = 0.0
         weight_s += window_s
-        _HEADER.pack_into(
-            row, 0, time_s, window_s, cpu, memory, receive, transmit, weight_s,
-            cpu_s + cpu * window_s, received + receive * window_s, transmitted + transmit * window_s
-        )  # fmt: skip
         share = window_s / weight_s
-        mean_cpu, mean_memory, mean_receive, mean_transmit = _POINT.unpack_from(row, -_POINT.size)
-        _POINT.pack_into(
-            row,
-            -_POINT.size,
+        _HEADER.pack_into(
+            row, 0, time_s, window_s, cpu, memory, receive, transmit,
+            cpu_s + cpu * window_s,
+            received + receive * window_s,
+            transmitted + transmit * window_s,
             mean_cpu + (cpu - mean_cpu) * share,
             mean_memory + (memory - mean_memory) * share,
             mean_receive + (receive - mean_receive) * share,
             mean_transmit + (transmit - mean_transmit) * share,
-        )
+            weight_s,
+        )  # fmt: skip
+
+    def sum_latest(self, object_ids: Iterable[str], not_before_s: float) -> Usage | None:
+        """Return the sum of the newest samples since `not_before_s`; None if there are none."""
+        rows = filter(None, map(self._rows.get, object_ids))
+        samples = [sample for sample in map(_SAMPLE.unpack_from, rows) if sample[0] >= not_before_s]
+        return Usage(*map(sum, [*zip(*samples, strict=True)][2:])) if samples else None
 
     def get_latest(self, object_id: str, not_before_s: float = -math.inf) -> TimedSample | None:
         """Return the newest sample; None if there is none since `not_before_s`."""
@@ -100,7 +107,7 @@ class SeriesTable:
     def get_totals(self, object_id: str) -> Totals | None:
         """Return the totals since the series began."""
         row = self._rows.get(object_id)
-        return None if row is None else Totals(*_HEADER.unpack_from(row)[-3:])
+        return None if row is None else Totals(*_HEADER.unpack_from(row)[6:9])
 
     def get_history(
         self, object_id: str, since_s: float, now_s: float
@@ -113,7 +120,7 @@ class SeriesTable:
         first_step = max(int(since_s // self.step_s), last_step - self._max_points + 1)
         by_step: dict[int, Usage] = {}
         if (row := self._rows.get(object_id)) is not None:
-            points = list(_POINT.iter_unpack(row[_HEADER.size :]))
+            points = list(_POINT.iter_unpack(_get_points(row)))
             oldest_step = int(_SAMPLE.unpack_from(row)[0] // self.step_s) - len(points) + 1
             by_step = {
                 step: Usage(*point)
@@ -128,7 +135,7 @@ class SeriesTable:
         self._rows.pop(object_id, None)
 
     def _advance(self, row: bytearray, steps: int, sample: UsageSample) -> bytearray:
-        """Return a copy of a row whose newest point is empty, and `steps` later.
+        """Return a copy of a row that is ready for a newest point `steps` later.
 
         Skipped steps get the sample's usage as far as its window reaches back.
         """
@@ -141,6 +148,10 @@ class SeriesTable:
             usage.receive_bytes_per_s,
             usage.transmit_bytes_per_s,
         )
-        points = row[_HEADER.size :] + _GAP * (skipped - covered) + point * covered
-        points += bytes(_POINT.size)
-        return row[: _HEADER.size] + points[-self._max_points * _POINT.size :]
+        points = _get_points(row) + _GAP * (skipped - covered) + point * covered
+        return row[: _HEADER.size] + points[-(self._max_points - 1) * _POINT.size :]
+
+
+def _get_points(row: bytearray) -> bytearray:
+    """Return all points of a row, oldest first."""
+    return row[_HEADER.size :] + row[_NEWEST_POINT]

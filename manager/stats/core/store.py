@@ -73,6 +73,13 @@ class StatsStore:
         """Ask for fewer samples, because the leader has more important work."""
         self._busy_at_s = now_s
 
+    def update_period(self, task_count: int, now_s: float) -> None:
+        """Adapt `sample_period_s` to the size of the cluster."""
+        period_s = task_count / MAX_SAMPLES_PER_S
+        # The period returns gradually, or the latest samples would suddenly count as too old.
+        busy_period_s = _BUSY_PERIOD_FACTOR * period_s - (now_s - self._busy_at_s)
+        self.sample_period_s = max(period_s, busy_period_s)
+
     def record(self, view: View, node_id: str, report: UsageReport | None, now_s: float) -> None:
         """Store the report in a node's heartbeat; None means that the heartbeat had none.
 
@@ -80,10 +87,7 @@ class StatsStore:
         are skipped: the node may not know yet that a task was removed.
         """
         tasks = view.tasks
-        period_s = len(tasks) / MAX_SAMPLES_PER_S
-        # The period returns gradually, or the latest samples would suddenly count as too old.
-        busy_period_s = _BUSY_PERIOD_FACTOR * period_s - (now_s - self._busy_at_s)
-        self.sample_period_s = max(period_s, busy_period_s)
+        self.update_period(len(tasks), now_s)
         if report is None or not _is_valid_report(report):
             problem = ReportProblem.UNSUPPORTED if report is None else ReportProblem.MALFORMED
             self.problems[node_id] = problem

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from msgspec.structs import astuple
+
 from api.types.cluster_stats import ResourceAmount
 from api.types.tasks import TaskState
 from api.types.usage import Usage
@@ -40,6 +42,31 @@ def get_resources(task: Task) -> tuple[ResourceAmount, ResourceAmount]:
         _NONE if reserved is None else ResourceAmount(reserved.NanoCPUs, reserved.MemoryBytes),
         _NONE if limit is None else ResourceAmount(limit.NanoCPUs, limit.MemoryBytes),
     )
+
+
+class UsageSum:
+    """The usage of a `TaskSum` alone, which takes a third of the time."""
+
+    def __init__(self, stats: StatsStore, now_s: float) -> None:
+        self._series = stats.tasks
+        self._not_before_s = now_s - stats.max_age_s
+        self._parts: list[tuple[float, ...]] = []
+        self._has_tasks = False
+
+    def add(self, tasks: Iterable[Task]) -> None:
+        """Add the running tasks among these."""
+        running = [task for task in tasks if task.status.State in _RUNNING_STATES]
+        part = self._series.sum_latest([task.id for task in running], self._not_before_s)
+        if part is not None:
+            self._parts.append(astuple(part))
+        self._has_tasks |= any(task.desired_state < TaskState.SHUTDOWN for task in running)
+
+    @property
+    def usage(self) -> Usage | None:
+        """The usage of the tasks that have a sample; None if tasks run, but none has a sample."""
+        if self._has_tasks and not self._parts:
+            return None
+        return Usage(*map(sum, zip(*self._parts, strict=True)))
 
 
 class TaskSum:
