@@ -49,10 +49,23 @@ def get_peer_chain(connection: Any) -> list[x509.Certificate]:
 
     Errors:  BadCertificate.
     """
-    if hasattr(connection, "get_unverified_chain"):  # public from Python 3.13 on
-        encoded = connection.get_unverified_chain()
+    return _read_chain(connection, "get_unverified_chain")
+
+
+def get_verified_chain(connection: Any) -> list[x509.Certificate]:
+    """Return the chain that the handshake verified, from the peer's certificate to a trusted one.
+
+    Errors:  BadCertificate.
+    """
+    is_verified = connection.context.verify_mode == ssl.CERT_REQUIRED
+    return _read_chain(connection, "get_verified_chain") if is_verified else []
+
+
+def _read_chain(connection: Any, getter: str) -> list[x509.Certificate]:
+    if hasattr(connection, getter):  # public from Python 3.13 on
+        encoded = getattr(connection, getter)()
     else:
-        chain = connection._sslobj.get_unverified_chain()  # noqa: SLF001 - Python 3.11 and 3.12
+        chain = getattr(connection._sslobj, getter)()  # noqa: SLF001 - Python 3.11 and 3.12
         encoded = [certificate.public_bytes(_ENCODING_DER) for certificate in chain or ()]
     try:
         return [x509.load_der_x509_certificate(der) for der in encoded]

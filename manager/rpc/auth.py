@@ -18,7 +18,7 @@ from manager.ports.transport import NodeRemoved
 from manager.rpc.roles import ROLES_BY_METHOD
 from pki.certificates import CertificateRole, Identity
 from pki.errors import BadCertificate
-from pki.ssl_context import get_peer_chain
+from pki.ssl_context import get_peer_chain, get_verified_chain
 from pki.trust import AuthenticatedPeer, TrustStore, authenticate_peer
 from transport.server import ServerCall, ServerConnection
 
@@ -99,6 +99,9 @@ class AuthInterceptor:
         """Return the connection's peer, cached until the trust store is replaced."""
         trust, peer = connection.peer or (None, None)
         if peer is None or trust is not self._trust:
-            peer = authenticate_peer(get_peer_chain(connection.socket), self._trust)
+            socket = connection.socket
+            peer = authenticate_peer(
+                get_peer_chain(socket), self._trust, get_verified_chain(socket)
+            )
             connection.peer = (self._trust, peer)
         return peer

@@ -130,7 +130,8 @@ class StoreNodeLookup:
 
     def is_removed(self, node_id: str) -> bool:
         """Whether the node was removed from the cluster."""
-        return any(node_id in cluster.removed_nodes for cluster in self._store.view().clusters)
+        clusters = self._store.view().clusters.scan()
+        return any(node_id in cluster.removed_nodes for cluster in clusters)
 
     def is_worker(self, node_id: str) -> bool:
         """Whether the node is known to be a worker."""

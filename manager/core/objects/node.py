@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Any
 
-from msgspec import Struct, field
+from msgspec import Struct, field, msgpack
+from msgspec.structs import replace
 
 from api.types.nodes import DrainState, NodeDescription, NodeRole, NodeSpec, NodeStatus
+from manager.core.interner import Interner
 from manager.core.objects.meta import StoredObject
 from manager.core.objects.task import TaskNetwork
 
@@ -54,6 +57,21 @@ class NodeDrain(Struct, frozen=True, kw_only=True):
     ended_ns: int = 0
     waits_for_jobs: bool = False
     forced: list[str] = field(default_factory=list)
+
+
+_description_parts: Interner[Any] = Interner()
+
+
+def intern_description(description: NodeDescription) -> NodeDescription:
+    """Return an equal description that shares common parts with other nodes, to save memory."""
+    parts = {name: getattr(description, name) for name in ("Platform", "Engine", "TLSInfo")}
+    return replace(
+        description,
+        **{
+            name: _description_parts.intern((name, msgpack.encode(part)), part)
+            for name, part in parts.items()
+        },
+    )
 
 
 class Node(StoredObject, frozen=True, kw_only=True):

@@ -36,7 +36,7 @@ from manager.core.objects.cluster import Cluster
 from manager.core.objects.config import Config
 from manager.core.objects.meta import StoredObject
 from manager.core.objects.network import Network
-from manager.core.objects.node import Node
+from manager.core.objects.node import Node, intern_description
 from manager.core.objects.owners import get_owner
 from manager.core.objects.resource import Extension, Resource
 from manager.core.objects.revision import Revision
@@ -277,6 +277,7 @@ NODES: Table[Node] = Table(
         "request": TableIndex(_certificate_request, ("certificate",)),
         "membership": TableIndex(lambda node: ("manager",) if node.manager else (), ("manager",)),
     },
+    interners={"description": intern_description},
     not_found_error=NoSuchNode,
 )
 SERVICES: Table[Service] = Table(
