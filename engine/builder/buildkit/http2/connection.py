@@ -17,6 +17,7 @@ from h2.settings import SettingCodes, Settings
 
 from api.errors import SkepError, Unavailable
 from engine.builder.buildkit.http2.call import WINDOW_BYTES, Call, Headers
+from engine.builder.buildkit.http2.data_frames import merge_data_frames
 from engine.builder.buildkit.http2.limits import (
     FRAME_LIMIT_BYTES,
     HEADERS_LIMIT_BYTES,
@@ -179,7 +180,7 @@ class Http2Connection(ABC):
 
     def _receive_batch(self, batch: bytes) -> None:
         """Pass a batch of frames to h2 and handle its events. Errors: ProtocolError."""
-        batch_events = self._h2.receive_data(batch)
+        batch_events = self._h2.receive_data(merge_data_frames(batch))
         for event in batch_events:
             self._handle_event(event)
         self._refill_connection_window()
