@@ -19,6 +19,10 @@ class Interner(Generic[T]):
     def __init__(self) -> None:
         self._values: dict[Hashable, T] = {}
 
+    def get(self, key: Hashable) -> T | None:
+        """Return the value for a key, if there is one."""
+        return self._values.get(key)
+
     def intern(self, key: Hashable, value: T) -> T:
         """Return `value`, or an earlier value with the same key."""
         if len(self._values) >= _MAX_VALUES:

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Mapping
 
 from api.types.access import AccessScope
 from api.types.overlay import OverlayUpdate
+from manager.core.allocator.tasks import has_addresses
 from manager.core.dispatcher.node_status import is_awaited
 from manager.core.dispatcher.overlay_assignments import OverlayAssignments
 from manager.core.dispatcher.overlay_networks import OverlayNetworks
@@ -116,7 +117,7 @@ class OverlayLoop:
         is_deleted = event.action is Action.REMOVE
         match event.object:
             case Task() as task:
-                if task.networks:
+                if has_addresses(task):
                     dirty = find_dirty_for_task(event.old, task, is_deleted=is_deleted)
                     self._enqueue(dirty, task.node_id)
                 return

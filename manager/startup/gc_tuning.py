@@ -24,8 +24,6 @@ _GEN0_THRESHOLD: Final = 20_000
 FREEZE_AFTER_CHANGES: Final = 2_000
 """Surviving objects are frozen after this many changes of the store. That also freezes all other
 objects that are alive at that moment, so it should not happen too often."""
-BULK_CHANGES: Final = 100
-"""The result of a command with this many changes is frozen at once, without a scan."""
 COLLECT_DELAY_S: Final = 10.0
 
 
@@ -38,7 +36,7 @@ def tuned_gc(store: ReplicatedStore) -> Iterator[None]:
     def freeze_if_due(change_count: int) -> Iterator[None]:
         nonlocal unfrozen_count
         unfrozen_count += change_count
-        if change_count < BULK_CHANGES and unfrozen_count < FREEZE_AFTER_CHANGES:
+        if unfrozen_count < FREEZE_AFTER_CHANGES:
             yield
             return
         unfrozen_count = 0

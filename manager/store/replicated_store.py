@@ -61,6 +61,7 @@ class ReplicatedStore:
         self._time = LeaderTime()
         self._limits = limits or EntryLimits()
         self._state = empty_state(RLock())
+        self._view = View(self._state)
         self._reader = FieldReader()
         self._watchers = Watchers(self._state.version)
         self._queue = BatchQueue()
@@ -85,7 +86,7 @@ class ReplicatedStore:
 
     def view(self) -> View:
         """Return the current state; later commits do not change it."""
-        return View(self._state)
+        return self._view
 
     async def read_current(self) -> View:
         """Return a state with all acknowledged changes, which a new leader's `view` may still lack.
@@ -224,7 +225,7 @@ class ReplicatedStore:
         applied = adopted or self._apply(index, data)
         if applied.is_void:
             self._void_indexes.append(index)
-        self._state = applied.state
+        self._state, self._view = applied.state, View(applied.state)
         if applied is adopted:
             # The entry is applied, so the callers need not wait for `propose` to return.
             for batch in self._in_flight_batches:
@@ -268,7 +269,7 @@ class ReplicatedStore:
 
     def _install(self, state: StoreState, index: int) -> None:
         assert state.version <= index, "a snapshot cannot be newer than its index"
-        self._state = state
+        self._state, self._view = state, View(state)
         self._watchers.restart(state.version)
 
 

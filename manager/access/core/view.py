@@ -53,8 +53,6 @@ def list_shared_names(scope: AccessScope, kind: str) -> list[str]:
 class ScopedView(View):
     """The objects of `stacks`, those that `scopes` share, and everything that no stack can own."""
 
-    __slots__ = ("_rows", "_scopes", "_stacks")
-
     def __init__(
         self, state: StoreState, stacks: Collection[str], scopes: Collection[AccessScope] = ()
     ) -> None:

@@ -24,6 +24,7 @@ from api.types.assignments import (
 from api.types.cluster_networks import ClusterNetwork, PortConfig
 from api.types.tasks import TaskSpec, TaskState
 from api.wire_version import VERSION
+from manager.core.allocator.tasks import has_addresses
 from manager.core.cluster_network import find_network, network_to_api
 from manager.core.image_registry import get_registry
 from manager.core.interner import Interner
@@ -65,6 +66,7 @@ class _SentTask(Struct, frozen=True, gc=False):
 
 
 _sent_tasks: Interner[_SentTask] = Interner()
+_required_versions: Interner[tuple[int, TaskSpec, dict[str, str]]] = Interner()
 
 
 class NodeAssignments:
@@ -102,10 +104,11 @@ class NodeAssignments:
                 ):
                     continue
                 new = _to_sent_task(task, missing_ids)
-            self._count_dependencies(old, -1, old_counts)
-            self._count_dependencies(new, 1, old_counts)
+            if old is not None:
+                self._count_dependencies(old, -1, old_counts)
             if task is not None and new is not None:
-                self._sent[task_id] = _intern(new)
+                self._count_dependencies(new, 1, old_counts)
+                self._sent[task_id] = new if missing_ids or has_addresses(task) else _intern(new)
                 if old is None or _needs_resend(old, new):
                     items.append(_to_assigned_task(task, services.get(task.service_id), view))
             elif old is not None:
@@ -124,18 +127,18 @@ class NodeAssignments:
         """Return the task if it must be sent to the node."""
         if task is None or task.node_id != self._node_id or not task.service_id:
             return None  # a task without a service is a standalone container's attachment
-        if required_task_version(task.spec, task.service_labels) > self._wire_version:
+        if _get_required_version(task.spec, task.service_labels) > self._wire_version:
             return None  # the agent would ignore a label, or fail to decode this and later messages
         return task if task.status.State >= TaskState.ASSIGNED else None
 
     def _count_dependencies(
-        self, sent: _SentTask | None, delta: int, old_counts: dict[AssignmentKey, int]
+        self, sent: _SentTask, delta: int, old_counts: dict[AssignmentKey, int]
     ) -> None:
-        for key in _list_dependencies(sent) if sent is not None else ():
-            old_counts.setdefault(key, self._ref_counts[key])
-            self._ref_counts[key] += delta
-            if not self._ref_counts[key]:
-                del self._ref_counts[key]
+        for key in _list_dependencies(sent):
+            count = self._ref_counts.pop(key, 0)
+            old_counts.setdefault(key, count)
+            if count + delta:
+                self._ref_counts[key] = count + delta
 
 
 def must_notify_node(old: Task | None, new: Task, action: Action) -> bool:
@@ -194,11 +197,18 @@ def _to_sent_task(task: Task, missing_ids: Sequence[str] = ()) -> _SentTask:
 
 
 def _intern(sent: _SentTask) -> _SentTask:
-    """Return an equal record that other tasks share. Tasks with addresses have their own."""
-    if sent.networks or sent.missing_ids:
-        return sent
-    key = (id(sent.spec), id(sent.ports), sent.desired_state, sent.reload_number, sent.has_ended)
+    """Return an equal record that other tasks share."""
+    identities = id(sent.spec), id(sent.ports), id(sent.networks)
+    key = (*identities, sent.desired_state, sent.reload_number, sent.has_ended)
     return _sent_tasks.intern(key, sent)
+
+
+def _get_required_version(spec: TaskSpec, labels: dict[str, str]) -> int:
+    """Return the oldest wire version for a task, computed once for the tasks of a service."""
+    key = id(spec), id(labels)
+    if (cached := _required_versions.get(key)) is None:
+        cached = _required_versions.intern(key, (required_task_version(spec, labels), spec, labels))
+    return cached[0]
 
 
 def _list_dependencies(sent: _SentTask) -> list[AssignmentKey]:
@@ -207,7 +217,7 @@ def _list_dependencies(sent: _SentTask) -> list[AssignmentKey]:
         (ClusterNetwork, network.network_id) for network in sent.networks
     ]
     container = sent.spec.ContainerSpec
-    if container is None or sent.has_ended:
+    if container is None or sent.has_ended or not (container.Secrets or container.Configs):
         return networks
     return [
         *networks,

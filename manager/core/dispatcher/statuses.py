@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from msgspec.structs import replace
 
 from api.errors import Forbidden, InvalidArgument
@@ -25,6 +27,9 @@ _AGENT_STATES = frozenset(
     }
 )
 """States that agents report; only managers set the others."""
+
+# Tasks that were assigned together have the same timestamp.
+_parse_stored_time = lru_cache(maxsize=1024)(from_api_time)
 
 
 class NotSeen(InvalidArgument):
@@ -62,7 +67,7 @@ def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> T
     if status.State > TaskState.RUNNING and status.State is old_status.State:
         return task
     timestamp_ns = min(from_api_time(status.Timestamp) or now_ns, now_ns)
-    timestamp_ns = max(timestamp_ns, from_api_time(old_status.Timestamp))
+    timestamp_ns = max(timestamp_ns, _parse_stored_time(old_status.Timestamp))
     reload = None if task.reload is None else status.Reload
     status = replace(status, Timestamp=to_api_time(timestamp_ns), Reload=reload)
     return record_progress(apply_status(task, status, now_ns), now_ns)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from operator import attrgetter
 from typing import Any, Generic, Protocol, TypeVar
 
@@ -70,13 +70,14 @@ class RowSource(Protocol[T_co]):
 
 
 class Rows(Generic[T]):
-    """The objects of one table."""
+    """The objects of one table. `get` returns the object with a full id, or None."""
 
-    __slots__ = ("_source", "_table")
+    __slots__ = ("_source", "_table", "get")
 
     def __init__(self, table: Table[T], source: RowSource[T]) -> None:
         self._table = table
         self._source = source
+        self.get: Callable[[str], T | None] = source.get
 
     def __iter__(self) -> Iterator[T]:
         """Iterate over all objects, sorted by id."""
@@ -92,10 +93,6 @@ class Rows(Generic[T]):
         """Return all objects in no particular order, which saves sorting them."""
         return self._source.all()
 
-    def get(self, object_id: str) -> T | None:
-        """Return the object with this full id, or None."""
-        return self._source.get(object_id)
-
     def require(self, object_id: str) -> T:
         """Return the object with this full id, or raise the table's `NotFound` error."""
         item = self._source.get(object_id)
@@ -109,7 +106,8 @@ class Rows(Generic[T]):
         The arguments are names of the table's indexes (`tables.py`). Object names are compared
         case-insensitively; labels are `key` or `key=value`.
         """
-        return list(filter(None, map(self._source.get, sorted(self._ids(keys)))))
+        ids = self._ids(keys)
+        return list(filter(None, map(self.get, sorted(ids)))) if ids else []
 
     def find(self, **keys: str) -> T | None:
         """Return the first object that `by` would return, or None."""
@@ -158,21 +156,23 @@ class Rows(Generic[T]):
 
 
 class _RowsAttribute(Generic[T]):
-    """A view's attribute for the rows of one table."""
+    """A view's attribute for the rows of one table, which the view keeps after the first read."""
 
-    __slots__ = ("_table",)
+    __slots__ = ("_name", "_table")
 
     def __init__(self, table: Table[T]) -> None:
         self._table = table
 
+    def __set_name__(self, _owner: type[View], name: str) -> None:
+        self._name = name
+
     def __get__(self, view: View, _owner: type[View]) -> Rows[T]:
-        return view.rows(self._table)
+        rows = vars(view)[self._name] = view.rows(self._table)
+        return rows
 
 
 class View:
     """An immutable snapshot of the cluster's objects."""
-
-    __slots__ = ("_state",)
 
     clusters = _RowsAttribute(CLUSTERS)
     nodes = _RowsAttribute(NODES)

@@ -16,12 +16,8 @@ from tests.unit.manager.core.store.builders import NOW_NS, encode_entry, node
 from tests.unit.manager.leader.test_run_loops import FakeTerms
 
 
-@pytest.mark.parametrize(("bulk_changes", "expected"), [(2, [3, 6]), (1, [1, 2, 3, 4, 5, 6])])
-def test_survivors_are_frozen_after_many_changes_or_a_bulk_command(
-    monkeypatch: pytest.MonkeyPatch, bulk_changes: int, expected: list[int]
-) -> None:
+def test_survivors_are_frozen_after_many_changes(monkeypatch: pytest.MonkeyPatch) -> None:
     store, frozen_at = ReplicatedStore(lambda: NOW_NS), []
-    monkeypatch.setattr(gc_tuning, "BULK_CHANGES", bulk_changes)
     monkeypatch.setattr(gc_tuning, "FREEZE_AFTER_CHANGES", 3)
     monkeypatch.setattr(gc, "freeze", lambda: frozen_at.append(index))
 
@@ -32,7 +28,7 @@ def test_survivors_are_frozen_after_many_changes_or_a_bulk_command(
         for index in range(1, 7):
             store.apply(index, encode_entry(store.view().state, create_node))
 
-    assert frozen_at == expected
+    assert frozen_at == [3, 6]
 
 
 async def test_only_a_follower_collects_the_garbage_of_its_term(
