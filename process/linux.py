@@ -152,6 +152,12 @@ def mallopt(parameter: int, value: int) -> None:
         _libc.mallopt(parameter, value)
 
 
+def malloc_trim() -> None:
+    """Return the allocator's free pages to the kernel, if the C library has the function."""
+    if hasattr(_libc, "malloc_trim"):
+        _libc.malloc_trim(ctypes.c_size_t(0))
+
+
 def has_x32_abi() -> bool:
     """Return whether the kernel supports the x32 ABI, by calling getpid through it."""
     return _IS_X86_64 and _syscall(_SYS_X32_GETPID) == os.getpid()

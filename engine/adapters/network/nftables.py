@@ -36,6 +36,7 @@ from engine.core.networks.foreign_firewall import (
 from engine.core.networks.nft_batch import delete_table_script
 from engine.core.networks.port_isolation import isolation_removal_script, isolation_script
 from engine.core.networks.routing_filter import allow_routing_script, block_routing_script
+from process.malloc import schedule_malloc_trim
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
@@ -197,6 +198,7 @@ class Nftables:
     async def _run(self, work: Callable[[*Arguments], None], *arguments: *Arguments) -> None:
         loop = asyncio.get_running_loop()
         await run_to_completion(loop.run_in_executor(self._executor, work, *arguments))
+        schedule_malloc_trim()  # libnftables has freed megabytes
 
     def _schedule_reconcile(self) -> None:
         with suppress(RuntimeError):  # the executor has shut down
@@ -332,6 +334,9 @@ class NftContext:
         status = library.nft_run_cmd_from_buffer(context, script.encode())
         output = (library.nft_ctx_get_output_buffer(context) or b"").decode(errors="replace")
         errors = (library.nft_ctx_get_error_buffer(context) or b"").decode(errors="replace")
+        # The context caches each table of the namespace in 0.5 MB, although the transaction has
+        # outdated that cache. An empty script frees it.
+        library.nft_run_cmd_from_buffer(context, b"")
         if status:
             # Report only the first error: its message and the offending line.
             first_error_lines = " ".join(errors.split("Error: ")[1:2]).split("\n")[0:2]

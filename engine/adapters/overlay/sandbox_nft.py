@@ -18,9 +18,9 @@ from engine.adapters.network.nftables import ENOENT_TEXT, FirewallFailed, NftCon
 from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.nft_batch import BRIDGE, INET
 from engine.ports.overlay import NftTransaction
+from process.malloc import schedule_malloc_trim
 
-# A libnftables context caches its namespace's tables, so a change takes only 0.1 ms, whereas a new
-# context must first read all tables. Each context uses 0.5 MB of memory.
+# An open libnftables context saves each change a switch of namespaces. It takes 0.15 MB.
 _MAX_CONTEXTS = 32
 
 
@@ -150,6 +150,7 @@ class SandboxNft:
                 self._contexts[key] = context
         while len(self._contexts) > _MAX_CONTEXTS:
             self._contexts.popitem(last=False)[1].close()
+        schedule_malloc_trim()  # libnftables has freed megabytes
 
 
 def _format_concat(parts: Sequence[object]) -> str:
