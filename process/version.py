@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from importlib.metadata import PackageNotFoundError, distribution, version
 from pathlib import Path
 
 _GIT_DIR = Path(__file__).parents[1] / ".git"
@@ -11,14 +10,13 @@ _REVISION_FILE = Path(__file__).with_name("revision")  # written by distribution
 
 # The name `skep` on PyPI belongs to an unrelated project.
 DISTRIBUTION = "skep-engine"
+# A copy of the version in pyproject.toml: reading the package's metadata takes 1.5 MB and 25 ms.
+_VERSION = "0.3.0"
 
 
 def installed_version() -> str:
-    """Return the installed version, "unknown" if Skep is not installed as a package."""
-    try:
-        return version(DISTRIBUTION)
-    except PackageNotFoundError:
-        return "unknown"
+    """Return the version of the running code, even if an upgrade has replaced its files."""
+    return _VERSION
 
 
 def revision(git_dir: Path = _GIT_DIR) -> str:
@@ -37,6 +35,8 @@ def revision(git_dir: Path = _GIT_DIR) -> str:
 
 def _read_installed_commit() -> str:
     """Return the commit that pip or uv installed from a repository (PEP 610), "" for none."""
+    from importlib.metadata import PackageNotFoundError, distribution  # noqa: PLC0415 - it is large
+
     try:
         direct_url = json.loads(distribution(DISTRIBUTION).read_text("direct_url.json") or "{}")
         return str(direct_url["vcs_info"]["commit_id"])

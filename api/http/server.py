@@ -8,7 +8,6 @@ import ssl
 from collections.abc import Sequence
 from functools import partial
 
-import uvicorn
 from starlette.types import ASGIApp
 from uvicorn.config import Config
 from uvicorn.server import ServerState
@@ -64,8 +63,6 @@ class ApiServer:
             proxy_headers=False,
             timeout_keep_alive=KEEP_ALIVE_S,
         )
-        # `load` imports the name from the package, which `block_unused_libraries` leaves empty.
-        uvicorn.Config = Config  # type: ignore[misc]  # the same class
         self._config.load()
 
     async def start(self, get_authority: GetAuthority = lambda: None) -> None:

@@ -4,16 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from prometheus_client import (
-    CollectorRegistry,
-    Counter,
-    Histogram,
-    PlatformCollector,
-    ProcessCollector,
-    generate_latest,
-)
-from prometheus_client.core import GaugeMetricFamily
-from prometheus_client.registry import Collector
+from prometheus_client.metrics import Counter, Histogram
+from prometheus_client.metrics_core import GaugeMetricFamily
+from prometheus_client.platform_collector import PlatformCollector
+from prometheus_client.process_collector import ProcessCollector
+from prometheus_client.registry import Collector, CollectorRegistry
 
 from manager.ports.metrics import Gauge
 
@@ -72,6 +67,8 @@ class PrometheusMetrics:
 
     def render(self, extra_gauges: Iterable[Gauge] = ()) -> bytes:
         """Return all metrics, plus `extra_gauges`, in the Prometheus text format."""
+        from prometheus_client.exposition import generate_latest  # noqa: PLC0415 - it takes 1.4 MB
+
         extra_registry = CollectorRegistry()
         extra_registry.register(_GaugeCollector(lambda: extra_gauges))
         return generate_latest(self._registry) + generate_latest(extra_registry)

@@ -11,6 +11,8 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from process.version import installed_version
+
 ROOT = Path(__file__).parents[2]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 PACKAGES = PROJECT["tool"]["mypy"]["packages"]
@@ -43,3 +45,7 @@ def test_every_imported_library_is_declared() -> None:
     ]
 
     assert undeclared == []
+
+
+def test_code_has_the_version_of_the_package() -> None:
+    assert installed_version() == PROJECT["project"]["version"]

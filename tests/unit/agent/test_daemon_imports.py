@@ -14,7 +14,9 @@ UNUSED_LIBRARIES = ("aiohttp", "click", "multiprocessing", "re2", "sqlalchemy")
 
 
 def list_loaded(code: str, prefixes: tuple[str, ...]) -> list[str]:
-    script = f"import sys\n{code}\nprint(*(name for name, module in sys.modules.items() if module))"
+    # Blocked modules and the stand-ins of deferred ones have no spec.
+    names = "(name for name, module in sys.modules.items() if getattr(module, '__spec__', None))"
+    script = f"import sys\n{code}\nprint(*{names})"
     loaded = subprocess.check_output([sys.executable, "-c", script], text=True).split()
     return [name for name in loaded if name.startswith(prefixes)]
 
