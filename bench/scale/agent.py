@@ -12,6 +12,7 @@ import random
 import ssl
 import time
 from collections.abc import Coroutine
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -277,7 +278,8 @@ def _build_tls_context(credentials: Credentials) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.set_ecdh_curve("X25519")
+    with suppress(ssl.SSLError):  # Python 3.11.2 lacks the name, but offers that key by default
+        context.set_ecdh_curve("X25519")
     context.set_alpn_protocols(["h2"])
     load_credentials(context, credentials)
     return context
