@@ -27,7 +27,8 @@ from engine.containers.confinement import check_endpoint, confine, drop_short_al
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.links import parse_links
-from engine.core.runtime.mount_points import MountRecord, volumes_from_names
+from engine.core.runtime.mount_points import volumes_from_names
+from engine.core.runtime.mount_record import MountRecord
 from engine.images.access.views import restrict_to_container
 from engine.images.env import ImagesEnv
 from engine.networks.record import NetworkRecord

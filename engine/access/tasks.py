@@ -23,7 +23,8 @@ from engine.containers.confinement import confine
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.owners import STACK_LABELS
-from engine.core.runtime.mount_points import MountRecord, clean_path
+from engine.core.runtime.mount_parser import clean_path
+from engine.core.runtime.mount_record import MountRecord
 from engine.images.access.views import restrict_to_task
 from engine.images.env import ImagesEnv
 

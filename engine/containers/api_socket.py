@@ -17,7 +17,7 @@ from engine.core.runtime.docker_socket import (
     may_be_socket,
     with_socket,
 )
-from engine.core.runtime.mount_points import MountRecord
+from engine.core.runtime.mount_record import MountRecord
 
 log = structlog.get_logger(__name__)
 

@@ -14,10 +14,7 @@ from msgspec.structs import replace
 from api.data_root import data_root_hint
 from api.errors import Conflict, InvalidArgument, SkepError
 from api.ids import new_id
-from api.types.containers import (
-    ContainerCreateRequest,
-    ContainerCreateResponse,
-)
+from api.types.containers import ContainerCreateRequest, ContainerCreateResponse
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.new_record import build_record
@@ -26,11 +23,8 @@ from engine.containers.store import NameInUse
 from engine.core.containers.names import check_name, random_name
 from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.owners import find_labelled_stack
-from engine.core.runtime.mount_points import (
-    HiddenFile,
-    MountRecord,
-    with_hidden_files,
-)
+from engine.core.runtime.mount_points import HiddenFile, with_hidden_files
+from engine.core.runtime.mount_record import MountRecord
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image

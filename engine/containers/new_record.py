@@ -9,12 +9,7 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument, NoSuchContainer, NoSuchImage
 from api.ids import new_id, short_id
-from api.types.containers import (
-    ContainerConfig,
-    ContainerCreateRequest,
-    HostConfig,
-    LogConfig,
-)
+from api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig, LogConfig
 from engine.containers.api_socket import redirect_docker_socket
 from engine.containers.endpoints import requests_only_none, resolve_endpoints
 from engine.containers.env import ContainersEnv
@@ -31,12 +26,9 @@ from engine.core.runtime.bind_defaults import (
     with_shallow_read_only,
 )
 from engine.core.runtime.docker_socket import is_limited_socket
-from engine.core.runtime.mount_points import (
-    MountRecord,
-    plan_mounts,
-    volumes_from_names,
-)
-from engine.core.runtime.oci_spec import check_cwd
+from engine.core.runtime.environment import check_cwd
+from engine.core.runtime.mount_points import plan_mounts, volumes_from_names
+from engine.core.runtime.mount_record import MountRecord
 from engine.images.record import ImageRecord
 from engine.networks.publish import may_publish
 

@@ -22,18 +22,12 @@ from engine.containers.secret_env import read_secret_env
 from engine.containers.user_namespace import find_joined_user_namespace, get_id_maps
 from engine.core.containers.create_checks import joined_container
 from engine.core.runtime.cdi import DeviceNode, Edits, apply_edits, collect_edits, select_devices
+from engine.core.runtime.environment import check_cwd, merge_env
 from engine.core.runtime.kernel_features import Device
-from engine.core.runtime.mount_points import MountRecord
+from engine.core.runtime.mount_record import MountRecord
 from engine.core.runtime.oci_limits import block_device_paths
 from engine.core.runtime.oci_mounts import SpecMount
-from engine.core.runtime.oci_spec import (
-    HOST,
-    Namespaces,
-    SpecInput,
-    build_spec,
-    check_cwd,
-    merge_env,
-)
+from engine.core.runtime.oci_spec import HOST, Namespaces, SpecInput, build_spec
 from engine.core.runtime.users import ProcessUser, resolve_user
 from engine.networks.sandbox import Sandbox
 

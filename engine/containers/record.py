@@ -8,7 +8,7 @@ from api.types.containers import ContainerConfig, HostConfig
 from api.types.networks import EndpointSettings, PortBinding
 from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.health import HealthState
-from engine.core.runtime.mount_points import MountRecord
+from engine.core.runtime.mount_record import MountRecord
 
 
 class ContainerRecord(Struct, frozen=True, kw_only=True):

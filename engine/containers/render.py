@@ -8,7 +8,8 @@ from api.types.containers import MountPoint, Port
 from api.types.networks import PortBinding
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.runtime.mount_points import MountRecord, clean_path
+from engine.core.runtime.mount_parser import clean_path
+from engine.core.runtime.mount_record import MountRecord
 from engine.volumes.env import mountpoint
 
 

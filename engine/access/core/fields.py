@@ -28,7 +28,7 @@ from api.access.rights import Requirement
 from api.types.access import AccessScope, Entitlement
 from api.types.containers import HostConfig
 from engine.core.networks.bindings import parse_port_requests
-from engine.core.runtime.mount_points import MountRecord
+from engine.core.runtime.mount_record import MountRecord
 
 JUDGED_ELSEWHERE: Final = HARMLESS
 

@@ -12,6 +12,7 @@ import stat
 
 from engine.adapters.openat2 import open_no_symlinks
 from engine.adapters.tree_copy import copy_content
+from engine.builder.fileops.copy_attributes import CopyAttributes, get_times
 from engine.builder.fileops.layer_directory import CopyConflict, LayerDirectory, ResolvedPath
 from engine.builder.fileops.select_sources import (
     DIRECTORY_FLAGS,
@@ -21,84 +22,15 @@ from engine.builder.fileops.select_sources import (
     SourceMatch,
     open_source,
 )
-from engine.builder.fileops.xattrs import CAPABILITY_XATTR, read_xattrs, set_xattr
-from engine.core.runtime.file_capabilities import capability_to_host
 
 TYPE_CHECKING = False  # importing typing would slow down the worker process
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from engine.builder.fileops.core.chmod import ChmodSpec
-    from engine.core.runtime.id_maps import IdMaps
 
 _CREATE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
 _CANNOT_LINK_ERRNOS = frozenset({errno.EXDEV, errno.EMLINK, errno.EPERM, errno.ENOTSUP})
-
-
-class CopyAttributes:
-    """The owner and mode of copied files; None keeps the value of the source file.
-
-    With `id_maps`, an owner that has no mapping in the user namespace is replaced by the
-    namespace's root user.
-    """
-
-    __slots__ = ("_id_maps", "_mode", "_owner", "preserves_all")
-
-    def __init__(
-        self, owner: tuple[int, int] | None, mode: ChmodSpec | None, id_maps: IdMaps | None
-    ) -> None:
-        self._owner = owner
-        self._mode = mode
-        self._id_maps = id_maps
-        self.preserves_all = owner is None and mode is None and id_maps is None
-
-    @property
-    def new_directory_owner(self) -> tuple[int, int]:
-        """The owner of directories that are created for the destination."""
-        return self._owner or (self._id_maps.root if self._id_maps else (0, 0))
-
-    @property
-    def inherits_group(self) -> bool:
-        """Whether newly created directories inherit the group of a setgid parent."""
-        return self._owner is None
-
-    def owner(self, stats: os.stat_result) -> tuple[int, int]:
-        """Return the owner of a copy."""
-        owner = stats.st_uid, stats.st_gid
-        if self._owner is not None:
-            return self._owner
-        if self._id_maps and None in {
-            self._id_maps.users.to_container(owner[0]),
-            self._id_maps.groups.to_container(owner[1]),
-        }:
-            return self._id_maps.root
-        return owner
-
-    def mode(self, stats: os.stat_result) -> int:
-        """Return the permission bits of a copy."""
-        mode = stat.S_IMODE(stats.st_mode)
-        if self._mode is None or stat.S_ISLNK(stats.st_mode):
-            return mode
-        return self._mode.apply(mode, is_directory=stat.S_ISDIR(stats.st_mode))
-
-    def is_preserved(self, stats: os.stat_result) -> bool:
-        """Return whether a copy keeps the owner and mode of its source."""
-        keeps_owner = self.owner(stats) == (stats.st_uid, stats.st_gid)
-        return keeps_owner and self.mode(stats) == stat.S_IMODE(stats.st_mode)
-
-    def apply(self, source: int, target: int, stats: os.stat_result) -> None:
-        """Set the owner, extended attributes, mode and times of an open copy.
-
-        The order matters: changing the owner clears capabilities (an attribute) and setuid.
-        """
-        os.fchown(target, *self.owner(stats))
-        for name, value in read_xattrs(source).items():
-            if name == CAPABILITY_XATTR and self._id_maps:
-                value = capability_to_host(value, self._id_maps.root[0])  # noqa: PLW2901
-            set_xattr(target, name, value)
-        os.fchmod(target, self.mode(stats))
-        os.utime(target, ns=(stats.st_atime_ns, stats.st_mtime_ns))
 
 
 class SourceDirectory:
@@ -185,7 +117,7 @@ class Copier:
         resolved = ResolvedPath(self._root, path)
         try:
             return self._create_missing_directories(
-                resolved, resolved.missing, template and _get_times(template)
+                resolved, resolved.missing, template and get_times(template)
             ).path
         finally:
             resolved.close()
@@ -209,8 +141,8 @@ class Copier:
         stats: os.stat_result,
     ) -> None:
         try:
-            target = self._create_missing_directories(resolved, resolved.missing, _get_times(stats))
-            target.times = _get_times(stats)  # even if it already existed, as in BuildKit
+            target = self._create_missing_directories(resolved, resolved.missing, get_times(stats))
+            target.times = get_times(stats)  # even if it already existed, as in BuildKit
             self._copy_entries(source, target, path_filter, "", 0)
         finally:
             source.close()
@@ -228,7 +160,7 @@ class Copier:
             missing = resolved.missing
             if missing and not destination.endswith("/"):
                 missing, new_name = missing[:-1], missing[-1]
-            target = self._create_missing_directories(resolved, missing, _get_times(stats))
+            target = self._create_missing_directories(resolved, missing, get_times(stats))
             self._copy_non_directory(source, name, stats, target, new_name)
         finally:
             source.close()
@@ -303,7 +235,7 @@ class Copier:
             if child_target.upper >= 0:
                 stats = os.fstat(child_source.view)
                 self._attributes.apply(child_source.view, child_target.upper, stats)
-                child_target.times = _get_times(stats)
+                child_target.times = get_times(stats)
         finally:
             child_target.close()
             child_source.close()
@@ -386,7 +318,7 @@ class Copier:
             os.mknod(new_name, kind | 0o600, stats.st_rdev, dir_fd=directory)
             os.chmod(new_name, self._attributes.mode(stats), dir_fd=directory)
         os.chown(new_name, *self._attributes.owner(stats), dir_fd=directory, follow_symlinks=False)
-        os.utime(new_name, ns=_get_times(stats), dir_fd=directory, follow_symlinks=False)
+        os.utime(new_name, ns=get_times(stats), dir_fd=directory, follow_symlinks=False)
 
 
 def _open_in_layers(source: SourceDirectory, open_: Callable[[int], int]) -> tuple[int, list[int]]:
@@ -416,7 +348,3 @@ def _hard_link(source: SourceDirectory, name: str, directory: int, new_name: str
             raise
         return True
     return False
-
-
-def _get_times(stats: os.stat_result) -> tuple[int, int]:
-    return stats.st_atime_ns, stats.st_mtime_ns

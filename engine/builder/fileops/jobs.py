@@ -11,7 +11,8 @@ import stat
 
 from engine.builder.fileops.archives import ArchiveUnpacker, has_archive_header, open_archive
 from engine.builder.fileops.content_hash import ContentHasher
-from engine.builder.fileops.copy import Copier, CopyAttributes, SourceDirectory
+from engine.builder.fileops.copy import Copier, SourceDirectory
+from engine.builder.fileops.copy_attributes import CopyAttributes
 from engine.builder.fileops.core.chmod import ChmodSpec
 from engine.builder.fileops.hash_cache import HashCache
 from engine.builder.fileops.layer_directory import LayerDirectory

@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument
-from engine.core.runtime.mount_points import MountRecord
+from engine.core.runtime.mount_record import MountRecord
 
 
 def with_data_root_propagation(mount: MountRecord, data_root: str) -> MountRecord:

@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
-from engine.core.runtime.mount_points import MountRecord
+from engine.core.runtime.mount_record import MountRecord
 
 LIMITED_SOCKET_SUFFIX = ".sock"
 """Ends the source of a task's limited socket, and of no other hidden mount."""

@@ -1,4 +1,4 @@
-"""Parse and merge a container's mounts.
+"""Merge a container's mounts.
 
 Mounts come from five sources: `Binds` (`-v src:dst:opts`), `Mounts` (`--mount`), `Tmpfs`, the
 `Volumes` of the image and the request, and `VolumesFrom`. Rules and messages are those of Engine
@@ -11,73 +11,20 @@ import posixpath
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from msgspec import Struct, field
+from msgspec import Struct
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument
-from api.types.containers import HostConfig, Mount, TmpfsOptions
-from engine.core.volume import check_name
-
-_PROPAGATION = frozenset({"private", "rprivate", "shared", "rshared", "slave", "rslave"})
-# Go's FileMode has its own bits for a directory, setuid, setgid and sticky; Docker ignores them.
-_GO_MODE_FLAGS = 1 << 31 | 1 << 23 | 1 << 22 | 1 << 20
-# Maps each option of `-v` to its category. A mode may have only one option of each category.
-_OPTION_CATEGORIES: Mapping[str, str] = {
-    "rw": "access",
-    "ro": "access",
-    "z": "label",
-    "Z": "label",
-    "nocopy": "copy",
-    "consistent": "consistency",
-    "cached": "consistency",
-    "delegated": "consistency",
-    "default": "consistency",
-    **dict.fromkeys(_PROPAGATION, "propagation"),
-}
-
-
-class MountRecord(Struct, frozen=True, kw_only=True):
-    """A mount of a container, resolved when the container is created.
-
-    kind:                 bind, volume, tmpfs or image.
-    source:               the host path of a bind, or the reference of an image; otherwise "".
-    volume:               the volume's name; "" for an anonymous volume that has no name yet.
-    subpath:              a path inside the volume or image.
-    image_id, chain_ids:  the image that `source` resolved to, and its layers, base first.
-    read_only:            applies to submounts too, if the kernel supports that (Linux 5.12).
-    shallow_read_only:    submounts stay writable (`ReadOnlyNonRecursive`).
-    deep_read_only:       submounts must be read-only (`ReadOnlyForceRecursive`).
-    options:              tmpfs options, as for mount(8).
-    copy_up:              populate an empty volume with the image's files.
-    make_source:          create a missing host directory, as `-v` does.
-    hidden:               an internal mount of Skep, which inspect does not show.
-    link:                 a symbolic link on the host that is mounted on top of a hidden file.
-    default_propagation:  the request did not specify a propagation mode.
-    """
-
-    kind: str
-    destination: str
-    source: str = ""
-    volume: str = ""
-    driver: str = ""
-    subpath: str = ""
-    image_id: str = ""
-    chain_ids: list[str] = field(default_factory=list)
-    read_only: bool = False
-    shallow_read_only: bool = False
-    deep_read_only: bool = False
-    non_recursive: bool = False
-    propagation: str = ""
-    mode: str = ""
-    options: list[str] = field(default_factory=list)
-    copy_up: bool = False
-    anonymous: bool = False
-    make_source: bool = False
-    volume_labels: dict[str, str] | None = None
-    volume_options: dict[str, str] | None = None
-    hidden: bool = False
-    default_propagation: bool = False
-    link: str = ""
+from api.types.containers import HostConfig
+from engine.core.runtime.mount_parser import (
+    anonymous_volume,
+    check_destination,
+    is_valid_mode,
+    parse_bind,
+    parse_mount,
+    parse_tmpfs,
+)
+from engine.core.runtime.mount_record import MountRecord
 
 
 class HiddenFile(Struct, frozen=True):
@@ -122,8 +69,8 @@ def plan_mounts(
     by_destination.update(_index_by_destination(map(adjust, requested)))
     for destination in volumes or {}:
         # Images may name a volume by a relative path, which starts at the root.
-        path = _check_destination(posixpath.join("/", destination), destination)
-        anonymous = _anonymous_volume(path, host_config.VolumeDriver)
+        path = check_destination(posixpath.join("/", destination), destination)
+        anonymous = anonymous_volume(path, host_config.VolumeDriver)
         by_destination.setdefault(anonymous.destination, anonymous)
     return sorted(by_destination.values(), key=lambda mount: mount.destination.count("/"))
 
@@ -140,7 +87,7 @@ def with_hidden_files(
     hidden = [
         MountRecord(
             kind="bind",
-            destination=_check_destination(destination, destination),
+            destination=check_destination(destination, destination),
             source=file.source,
             link=file.link,
             read_only=True,
@@ -154,166 +101,13 @@ def with_hidden_files(
     return sorted(by_destination.values(), key=lambda mount: mount.destination.count("/"))
 
 
-def parse_bind(text: str, volume_driver: str = "") -> MountRecord:
-    """Return the mount of one `Binds` entry: "dst", "src:dst" or "src:dst:mode"."""
-    parts = text.split(":")
-    if len(parts) == 2 and _is_valid_mode(parts[1]) and not parts[1].startswith("/"):
-        raise InvalidArgument(f"invalid volume specification: '{text}'")
-    match parts:
-        case [destination] if destination:
-            return replace(
-                _anonymous_volume(_check_destination(destination, text), volume_driver), mode="z"
-            )
-        case [source, destination] if source and destination:
-            mode = ""
-        case [source, destination, mode] if source and destination:
-            pass
-        case _:
-            raise InvalidArgument(f"invalid volume specification: '{text}'")
-    return _parse_bind_with_mode(source, destination, mode, volume_driver, text)
-
-
-def parse_mount(mount: Mount) -> MountRecord:
-    """Return the mount of one `Mounts` entry. Errors: InvalidArgument."""
-    if not mount.Target:
-        raise _mount_error(mount, "field Target must not be empty")
-    if not mount.Target.startswith("/"):
-        raise _mount_error(
-            mount, f"invalid mount path: '{mount.Target}' mount path must be absolute"
-        )
-    target = clean_path(mount.Target)
-    if target == "/":
-        raise _mount_error(mount, "invalid specification: destination can't be '/'")
-    _check_options(mount)
-    match mount.Type:
-        case "bind":
-            return _parse_bind_mount(mount, target)
-        case "volume":
-            return _parse_volume_mount(mount, target)
-        case "tmpfs":
-            if mount.Source:
-                raise _mount_error(mount, "field Source must not be specified")
-            return MountRecord(
-                kind="tmpfs",
-                destination=target,
-                read_only=bool(mount.ReadOnly),
-                options=_tmpfs_options(mount),
-            )
-        case "image":
-            return _parse_image_mount(mount, target)
-        case _:
-            raise _mount_error(mount, "mount type unknown")
-
-
-def parse_tmpfs(destination: str, options: str) -> MountRecord:
-    """Return the mount of one `Tmpfs` entry; `options` is comma-separated, as for mount(8)."""
-    path = _check_destination(destination, destination)
-    parts = [option for option in options.split(",") if option not in {"", "defaults"}]
-    access = [option for option in parts if option in {"ro", "rw"}]
-    is_read_only = access[-1:] == ["ro"]
-    return MountRecord(kind="tmpfs", destination=path, options=parts, read_only=is_read_only)
-
-
-def _parse_bind_mount(mount: Mount, target: str) -> MountRecord:
-    source = mount.Source or ""
-    if not source:
-        raise _mount_error(mount, "field Source must not be empty")
-    if not source.startswith("/"):
-        raise _mount_error(mount, f"invalid mount path: '{source}' mount path must be absolute")
-    options = mount.BindOptions or None
-    propagation = (options.Propagation if options else "") or ""
-    if propagation and propagation not in _PROPAGATION:
-        raise _mount_error(mount, f"invalid propagation mode: {propagation}")
-    shallow = bool(options and options.ReadOnlyNonRecursive)
-    deep = bool(options and options.ReadOnlyForceRecursive)
-    _check_recursive_read_only(mount, shallow=shallow, deep=deep)
-    return MountRecord(
-        kind="bind",
-        destination=target,
-        source=clean_path(source),
-        read_only=bool(mount.ReadOnly),
-        shallow_read_only=shallow,
-        deep_read_only=deep,
-        propagation=propagation or "rprivate",
-        default_propagation=not propagation,
-        non_recursive=bool(options and options.NonRecursive),
-        make_source=bool(options and options.CreateMountpoint),
-    )
-
-
-def _parse_volume_mount(mount: Mount, target: str) -> MountRecord:
-    options = mount.VolumeOptions or None
-    name = mount.Source or ""
-    subpath = _parse_subpath(mount, (options.Subpath if options else "") or "")
-    if name:
-        _check_volume_name(name)
-    if subpath and not name:
-        raise _mount_error(mount, "must not set Subpath when using anonymous volumes")
-    driver = (options.DriverConfig if options else None) or None
-    return MountRecord(
-        kind="volume",
-        destination=target,
-        volume=name,
-        driver=(driver.Name if driver else "") or "local",
-        subpath=subpath,
-        read_only=bool(mount.ReadOnly),
-        mode="z",
-        copy_up=not (options and options.NoCopy),
-        anonymous=not name,
-        volume_labels=(options.Labels if options else None) or None,
-        volume_options=(driver.Options if driver else None) or None,
-    )
-
-
-def _check_volume_name(name: str) -> None:
-    try:
-        check_name(name)
-    except InvalidArgument as error:
-        raise InvalidArgument(f"create {name}: {error.message}") from error
-
-
-def _parse_image_mount(mount: Mount, target: str) -> MountRecord:
-    if not mount.Source:
-        raise _mount_error(mount, "field Source must not be empty")
-    options = mount.ImageOptions or None
-    subpath = _parse_subpath(mount, (options.Subpath if options else "") or "")
-    return MountRecord(
-        kind="image",
-        destination=target,
-        source=mount.Source,
-        subpath=subpath,
-        read_only=True,
-    )
-
-
-def _check_recursive_read_only(mount: Mount, *, shallow: bool, deep: bool) -> None:
-    if not (shallow or deep):
-        return
-    if shallow and deep:
-        raise _mount_error(
-            mount, "mount options conflict: ReadOnlyNonRecursive && ReadOnlyForceRecursive"
-        )
-    if not mount.ReadOnly:
-        name = "ReadOnlyNonRecursive" if shallow else "ReadOnlyForceRecursive"
-        raise _mount_error(mount, f"{name} needs ReadOnly")
-
-
-def _parse_subpath(mount: Mount, text: str) -> str:
-    subpath = text and posixpath.normpath(text)
-    if subpath.startswith("/") or ".." in subpath.split("/"):
-        raise _mount_error(mount, f"subpath must be a relative path within the {mount.Type}")
-    if "\0" in text:
-        raise _mount_error(mount, "a path cannot contain a NUL character")
-    return subpath
-
-
 def _parse_volumes_from(
     text: str, volumes_from: Mapping[str, Sequence[MountRecord]]
 ) -> list[MountRecord]:
     name, _, mode = text.partition(":")
     if not name:
         raise InvalidArgument("volumes-from specification cannot be an empty string")
-    if mode and not (_is_valid_mode(mode) and {*mode.split(",")} <= {"ro", "rw", "z", "Z"}):
+    if mode and not (is_valid_mode(mode) and {*mode.split(",")} <= {"ro", "rw", "z", "Z"}):
         raise InvalidArgument(f"invalid mode: {mode}")
     read_only = "ro" in mode.split(",")
     return [
@@ -328,92 +122,6 @@ def volumes_from_names(host_config: HostConfig) -> list[str]:
     return [name for text in host_config.VolumesFrom or [] if (name := text.partition(":")[0])]
 
 
-def _parse_bind_with_mode(
-    source: str, target: str, mode: str, driver: str, text: str
-) -> MountRecord:
-    if not _is_valid_mode(mode):
-        raise InvalidArgument(f"invalid mode: {mode}")
-    kind = "bind" if source.startswith("/") else "volume"
-    destination = _check_destination(target, text, f'invalid mount config for type "{kind}": ')
-    options = [option for option in mode.split(",") if option]
-    propagation = next((option for option in options if option in _PROPAGATION), "")
-    if source.startswith("/"):
-        if "nocopy" in options:
-            raise _wrong_option_error(text, "bind", "VolumeOptions")
-        return MountRecord(
-            kind="bind",
-            destination=destination,
-            source=clean_path(source),
-            read_only="ro" in options,
-            propagation=propagation or "rprivate",
-            default_propagation=not propagation,
-            mode=mode,
-            make_source=True,
-        )
-    if propagation:
-        raise _wrong_option_error(text, "volume", "BindOptions")
-    _check_volume_name(source)
-    return MountRecord(
-        kind="volume",
-        destination=destination,
-        volume=source,
-        driver=driver or "local",
-        read_only="ro" in options,
-        mode=mode or "z",
-        copy_up="nocopy" not in options,
-    )
-
-
-def _is_valid_mode(mode: str) -> bool:
-    seen: set[str] = set()
-    for option in filter(None, mode.split(",")):
-        category = _OPTION_CATEGORIES.get(option)
-        if category is None or category in seen:
-            return False
-        seen.add(category)
-    return True
-
-
-def _anonymous_volume(destination: str, driver: str) -> MountRecord:
-    return MountRecord(
-        kind="volume",
-        destination=destination,
-        driver=driver or "local",
-        copy_up=True,
-        anonymous=True,
-    )
-
-
-def _wrong_option_error(text: str, kind: str, field_name: str) -> InvalidArgument:
-    return InvalidArgument(
-        f"invalid volume specification: '{text}': "
-        f'invalid mount config for type "{kind}": field {field_name} must not be specified'
-    )
-
-
-def _check_destination(path: str, text: str, error_prefix: str = "") -> str:
-    if not path.startswith("/"):
-        raise InvalidArgument(
-            f"invalid volume specification: '{text}': {error_prefix}invalid mount path: '{path}' "
-            "mount path must be absolute"
-        )
-    if "\0" in path:
-        raise InvalidArgument("invalid mount path: a path cannot contain a NUL character")
-    clean = clean_path(path)
-    if clean == "/":
-        raise InvalidArgument(
-            f"invalid volume specification: '{text}': {error_prefix}invalid specification: "
-            "destination can't be '/'"
-        )
-    return clean
-
-
-def clean_path(path: str) -> str:
-    """Return the normalized absolute path, without `.`, `..` or redundant slashes."""
-    # normpath keeps a leading "//", which POSIX allows and the kernel reads as "/".
-    return "/" + posixpath.normpath(f"/{path}").lstrip("/")
-
-
 def _index_by_destination(mounts: Iterable[MountRecord]) -> dict[str, MountRecord]:
     by_destination: dict[str, MountRecord] = {}
     for mount in mounts:
@@ -421,38 +129,3 @@ def _index_by_destination(mounts: Iterable[MountRecord]) -> dict[str, MountRecor
             raise DuplicateMount(mount.destination)
         by_destination[mount.destination] = mount
     return by_destination
-
-
-def _check_options(mount: Mount) -> None:
-    by_type = {
-        "bind": ("BindOptions", mount.BindOptions),
-        "volume": ("VolumeOptions", mount.VolumeOptions),
-        "tmpfs": ("TmpfsOptions", mount.TmpfsOptions),
-        "image": ("ImageOptions", mount.ImageOptions),
-    }
-    if mount.Type not in by_type:
-        raise _mount_error(mount, "mount type unknown")
-    for kind, (name, options) in by_type.items():
-        if kind != mount.Type and options:
-            raise _mount_error(mount, f"field {name} must not be specified")
-    if "\0" in mount.Target or "\0" in (mount.Source or ""):
-        raise _mount_error(mount, "a path cannot contain a NUL character")
-
-
-def _tmpfs_options(mount: Mount) -> list[str]:
-    options = mount.TmpfsOptions or TmpfsOptions()
-    if (options.SizeBytes or 0) < 0:
-        raise _mount_error(mount, "size must not be negative")
-    if not 0 <= (options.Mode or 0) & ~_GO_MODE_FLAGS <= 0o7777:
-        raise _mount_error(mount, f"invalid mode: {options.Mode}")
-    mount_options = []
-    if options.SizeBytes:
-        mount_options.append(f"size={options.SizeBytes}")
-    if options.Mode:
-        mount_options.append(f"mode={options.Mode & 0o7777:o}")
-    mount_options.extend("=".join(pair) for pair in options.Options or [])
-    return mount_options
-
-
-def _mount_error(mount: Mount, reason: str) -> InvalidArgument:
-    return InvalidArgument(f'invalid mount config for type "{mount.Type}": {reason}')

@@ -6,8 +6,7 @@ Source:  OCI runtime specification 1.0.2; the defaults match Docker's.
 from __future__ import annotations
 
 import posixpath
-import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -16,6 +15,7 @@ from msgspec import Struct
 from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig, DeviceMapping, HostConfig, Ulimit
 from engine.core.runtime import capabilities, seccomp
+from engine.core.runtime.environment import build_env, check_cwd, merge_env
 from engine.core.runtime.id_maps import IdMap, IdMaps, UnmappedId
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_devices import device_nodes, device_rules, map_devices
@@ -37,12 +37,10 @@ from engine.core.runtime.slices import is_slice, slice_path
 from engine.core.runtime.sysctls import resolve_sysctls
 from engine.core.runtime.users import ProcessUser
 
-DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 INIT_PATH = "/sbin/docker-init"
 DEFAULT_SHM_BYTES = 64 << 20
 HOST = "host"
 _UINT64_MASK = 0xFFFFFFFFFFFFFFFF  # converts a ulimit of -1 to RLIM_INFINITY
-_DESCRIPTOR_PATH = re.compile(r"/proc/(self|thread-self|[0-9]+)(/task/[0-9]+)?/(fd|cwd|root)(/|$)")
 
 
 class Namespaces(Struct, frozen=True, kw_only=True):
@@ -199,46 +197,6 @@ def _build_process(
     _set_apparmor_profile(process, host_config, options, inputs.features)
     _set_console(process, host_config.ConsoleSize, tty=config.Tty)
     return process
-
-
-def build_env(variables: Iterable[str] | None, *, hostname: str, tty: bool) -> list[str]:
-    """Return a process's environment: the engine's defaults, overridden by `variables`."""
-    engine_env = [f"PATH={DEFAULT_PATH}", f"HOSTNAME={hostname}"]
-    if tty:
-        engine_env.append("TERM=xterm")
-    return merge_env(engine_env, variables or [])
-
-
-def merge_env(base: Iterable[str], overrides: Iterable[str]) -> list[str]:
-    """Apply `overrides` to `base`, keeping the order; an override without "=" unsets the name."""
-    merged = {text.partition("=")[0]: text for text in base}
-    for text in overrides:
-        name, has_value, _ = text.partition("=")
-        if has_value:
-            merged[name] = text
-        else:
-            merged.pop(name, None)
-    return list(merged.values())
-
-
-def check_cwd(path: str) -> str:
-    """Validate a working directory, and return it normalized.
-
-    Errors:  InvalidArgument for a relative path, or a path through a file descriptor
-             (CVE-2024-21626: a leaked descriptor would give access to the host).
-    """
-    if not path.startswith("/"):
-        raise InvalidArgument(
-            f"the working directory '{path}' is invalid, it needs to be an absolute path"
-        )
-    if "\0" in path:
-        raise InvalidArgument("the working directory is invalid, it contains a NUL character")
-    clean = "/" + posixpath.normpath(path).lstrip("/")
-    if _DESCRIPTOR_PATH.match(clean):
-        raise InvalidArgument(
-            f"the working directory '{path}' is invalid, it names a process's own descriptor"
-        )
-    return clean
 
 
 def cgroups_path(parent: str, container_id: str, *, systemd: bool) -> str:

@@ -9,7 +9,7 @@ from engine.core.runtime.bind_defaults import (
     check_data_root_propagation,
     with_data_root_propagation,
 )
-from engine.core.runtime.mount_points import parse_bind
+from engine.core.runtime.mount_parser import parse_bind
 
 DATA_ROOT = "/var/lib/skep"
 

@@ -17,16 +17,14 @@ from api.types.containers import (
     TmpfsOptions,
     VolumeOptions,
 )
+from engine.core.runtime.mount_parser import parse_bind, parse_mount, parse_tmpfs
 from engine.core.runtime.mount_points import (
     DuplicateMount,
     HiddenFile,
-    MountRecord,
-    parse_bind,
-    parse_mount,
-    parse_tmpfs,
     plan_mounts,
     with_hidden_files,
 )
+from engine.core.runtime.mount_record import MountRecord
 
 OUTSIDE = VolumeOptions(Subpath="../x")
 ODD = BindOptions(Propagation="odd")

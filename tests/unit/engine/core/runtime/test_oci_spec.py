@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig, DeviceMapping, HostConfig
 from engine.core.runtime import capabilities
+from engine.core.runtime.environment import check_cwd, merge_env
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_mounts import SpecMount
 from engine.core.runtime.oci_spec import (
@@ -19,8 +20,6 @@ from engine.core.runtime.oci_spec import (
     build_exec_process,
     build_spec,
     cgroups_path,
-    check_cwd,
-    merge_env,
 )
 from engine.core.runtime.users import ProcessUser
 

@@ -22,7 +22,8 @@ from api.types.containers import HostConfig
 from api.types.networks import NetworkCreateRequest
 from api.types.stacks import NAMESPACE_LABEL, StackRollbackRequest
 from api.types.tasks import TaskSpec
-from engine.core.runtime.mount_points import MountRecord, plan_mounts
+from engine.core.runtime.mount_points import plan_mounts
+from engine.core.runtime.mount_record import MountRecord
 from engine.core.runtime.oci_mounts import SpecMount
 from engine.core.runtime.oci_spec import HOST, Namespaces, build_spec
 from engine.core.volume import plan_mount

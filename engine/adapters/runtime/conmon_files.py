@@ -1,0 +1,62 @@
+"""The files in a monitor's directory: its identity, its control fifo and the OOM marker."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import msgspec
+
+from api.errors import Internal
+from engine.adapters.runtime import pidfd
+from engine.adapters.runtime.cgroup import has_oom_kill, memory_cgroup
+from engine.ports.runtime import MonitoredProcess
+
+_IDENTITY_FILE = "monitor.json"
+
+
+class MonitorIdentity(msgspec.Struct):
+    """The content of monitor.json, with which a restarted daemon finds the monitor again."""
+
+    monitor_pid: int
+    monitor_start: int
+    pid: int
+    memory_cgroup: str = ""
+
+
+def save_identity(directory: Path, monitor_pid: int, pid: int) -> MonitoredProcess:
+    """Record a monitor and its process in the directory, and return them."""
+    start_time = pidfd.start_time(monitor_pid) or 0
+    identity = MonitorIdentity(monitor_pid, start_time, pid, memory_cgroup(pid))
+    (directory / _IDENTITY_FILE).write_bytes(msgspec.json.encode(identity))
+    return MonitoredProcess(directory, monitor_pid, start_time, pid)
+
+
+def read_identity(directory: Path) -> MonitorIdentity | None:
+    """Return the recorded monitor, or None if there is no valid record."""
+    try:
+        return msgspec.json.decode((directory / _IDENTITY_FILE).read_bytes(), type=MonitorIdentity)
+    except (OSError, msgspec.MsgspecError):
+        return None
+
+
+def was_oom_killed(directory: Path) -> bool:
+    """Return whether the OOM killer has killed a process of the container."""
+    # The monitor may miss the OOM event if the exit follows immediately, so also check the cgroup's
+    # oom_kill counter. The cgroup exists until the runtime deletes it.
+    if (directory / "oom").exists():
+        return True
+    identity = read_identity(directory)
+    return identity is not None and has_oom_kill(identity.memory_cgroup)
+
+
+def send_command(directory: Path, message: str) -> None:
+    """Write to the control fifo. Errors: Internal if the monitor is gone."""
+    try:
+        descriptor = os.open(directory / "ctl", os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+    except OSError as error:
+        raise Internal(f"cannot reach the monitor: {error.strerror}") from error
+    try:
+        os.write(descriptor, message.encode())
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,164 @@
+"""Start conmon, and follow it over its pipes until the runtime has created the process."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+
+from api.errors import Internal
+from engine.adapters.runtime import pidfd
+from engine.adapters.runtime.conmon_stream import ConmonStream, connect
+from engine.adapters.runtime.runtime_command import get_runtime_name
+from engine.core.errors import RuntimeFailed
+from engine.core.runtime.runtime_errors import (
+    exit_code_for_error,
+    format_create_error,
+    format_exec_error,
+    parse_last_error,
+)
+from engine.ports.runtime import ExecSpec, MonitorSpec
+from process.tasks import run_to_completion
+
+CREATE_TIMEOUT_S = 120.0
+RUNTIME_LOG = "runtime.log"
+
+
+class SyncMessage(msgspec.Struct):
+    """A message on conmon's sync pipe: `data` is the pid, or negative on failure."""
+
+    data: int
+    message: str = ""
+
+
+@dataclass(slots=True)
+class SpawnedMonitor:
+    """A starting monitor, and the daemon's ends of its pipes."""
+
+    pid: int
+    sync_pipe: int  # read end; conmon reports the pid or an error
+    start_pipe: int  # write end; conmon waits for a byte at its start, and again before an exec
+    attach_pipe: int = -1  # read end; an exec's conmon reports that the attach socket is ready
+
+    @property
+    def pipes(self) -> list[int]:
+        """The descriptors of the pipes."""
+        return [pipe for pipe in (self.sync_pipe, self.start_pipe, self.attach_pipe) if pipe >= 0]
+
+    def resume(self) -> None:
+        """Let the monitor continue."""
+        with contextlib.suppress(BrokenPipeError):  # the sync pipe reports conmon's exit
+            os.write(self.start_pipe, b"\0")
+
+    def close(self) -> None:
+        """Close the pipes."""
+        for pipe in self.pipes:
+            os.close(pipe)
+
+
+async def attach_before_exec(directory: Path, spawned: SpawnedMonitor) -> ConmonStream:
+    """Connect to an exec's monitor before it runs anything; after a failure, kill the monitor."""
+    try:
+        async with asyncio.timeout(CREATE_TIMEOUT_S):
+            await read_line(spawned.attach_pipe)
+        return await connect(directory)
+    except BaseException as error:
+        await run_to_completion(kill_monitor(spawned.pid))
+        if isinstance(error, TimeoutError):
+            raise Internal("the monitor did not start in time") from error
+        raise
+
+
+def start_detached(
+    arguments: list[str], directory: Path, environment: dict[str, str], descriptors: list[int]
+) -> int:
+    """Start a program in its own session, with these descriptors; return its pid."""
+    process = subprocess.Popen(
+        arguments,
+        cwd=directory,
+        env=environment,
+        pass_fds=descriptors,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        start_new_session=True,
+    )
+    # The daemon waits on a pidfd. `subprocess` must not wait by pid, which may belong to another
+    # process by then.
+    process.returncode = 0
+    return process.pid
+
+
+async def read_line(descriptor: int) -> bytes:
+    """Return the first line from a pipe, b"" if it was closed without one."""
+    os.set_blocking(descriptor, False)
+    loop = asyncio.get_running_loop()
+    line_future: asyncio.Future[bytes] = loop.create_future()
+    buffer = bytearray()
+
+    def on_readable() -> None:
+        try:
+            part = os.read(descriptor, 65536)
+        except BlockingIOError:
+            return
+        buffer.extend(part)
+        if (not part or b"\n" in part) and not line_future.done():
+            line_future.set_result(bytes(buffer.partition(b"\n")[0]))
+
+    loop.add_reader(descriptor, on_readable)
+    try:
+        return await line_future
+    finally:
+        loop.remove_reader(descriptor)
+
+
+async def kill_monitor(pid: int) -> None:
+    """Kill and reap a failed monitor, and the runtime that it waits for."""
+    try:
+        descriptor = os.pidfd_open(pid)
+    except OSError:
+        return
+    try:
+        with contextlib.suppress(OSError):
+            signal.pidfd_send_signal(descriptor, signal.SIGKILL)
+        await pidfd.wait_and_reap(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _read_runtime_error(directory: Path, sync_message: SyncMessage) -> str:
+    try:
+        runtime_log = (directory / RUNTIME_LOG).read_bytes()
+    except OSError:
+        runtime_log = b""
+    return parse_last_error(runtime_log, sync_message.message)
+
+
+def check_create(spec: MonitorSpec, sync_message: SyncMessage) -> None:
+    """Raise RuntimeFailed if the runtime could not create the container."""
+    if sync_message.data <= 0:
+        reason = _read_runtime_error(spec.bundle, sync_message)
+        raise RuntimeFailed(
+            format_create_error(reason, get_runtime_name(spec.runtime)), exit_code_for_error(reason)
+        )
+
+
+def check_exec(spec: ExecSpec, sync_message: SyncMessage) -> None:
+    """Raise RuntimeFailed if the runtime could not start an exec's process."""
+    if sync_message.data <= 0:
+        reason = _read_runtime_error(spec.directory, sync_message)
+        raise RuntimeFailed(
+            format_exec_error(reason, get_runtime_name(spec.runtime)), _exec_exit_code(reason)
+        )
+
+
+def _exec_exit_code(reason: str) -> int:
+    """Return 127 if the command was not found, and 126 for any other failure."""
+    code = exit_code_for_error(reason)
+    return 126 if code == 128 else code
