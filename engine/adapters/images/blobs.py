@@ -20,11 +20,14 @@ from api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound
 from api.references import DIGEST_HEX_LENGTHS, is_digest
 from engine.adapters.images.archive_staging import DiskStagedArchive, stage_archive
 from engine.adapters.images.byte_queue import read_in_thread
-from engine.adapters.images.gzip_stream import GzipStream
 from engine.adapters.unpacking.source import decompress_stream
 from engine.adapters.unpacking.tar import TarError
+from process.lazy_imports import lazy_imports
 from process.tasks import cancel, finish_in_thread
 from registry.core.digest import algorithm_of, hex_of
+
+with lazy_imports():
+    from engine.adapters.images import gzip_stream
 
 _CHUNK_BYTES = 1 << 20
 _HASH_POLL_INTERVAL_S = 0.05
@@ -100,9 +103,9 @@ class FileBlobStore:
             except TarError as error:
                 raise Internal(f"blob {digest} is damaged: {error}") from error
 
-    def compressed(self, digest: str, progress: Callable[[int], None]) -> GzipStream:
+    def compressed(self, digest: str, progress: Callable[[int], None]) -> gzip_stream.GzipStream:
         """Return a gzip stream of a blob."""
-        return GzipStream(self.path(digest), progress)
+        return gzip_stream.GzipStream(self.path(digest), progress)
 
     async def ingest(
         self, chunks: AsyncIterator[bytes], digest: str | None = None, size: int | None = None
