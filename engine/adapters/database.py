@@ -24,6 +24,7 @@ from engine.adapters.disk_reserve import DiskReserve
 from engine.adapters.schema import ensure_schema
 from engine.adapters.syncfs import sync_filesystems
 from engine.ports.records import SYNCED_KINDS, RecordChange, RecordKind
+from process.sqlite import open_database
 
 log = structlog.get_logger(__name__)
 
@@ -178,16 +179,7 @@ def _open(path: Path) -> sqlite3.Connection:
 
 
 def _connect(path: Path) -> sqlite3.Connection:
-    # The connection is never used concurrently, so disable sqlite3's same-thread check, which
-    # would prevent closing it from another thread.
-    connection = sqlite3.connect(path, check_same_thread=False)
-    try:
-        for pragma in _PRAGMAS:
-            connection.execute(f"PRAGMA {pragma}").fetchall()
-    except BaseException:
-        connection.close()
-        raise
-    return connection
+    return open_database(path, "rwc", _PRAGMAS)
 
 
 def _group_statements(changes: Sequence[RecordChange]) -> list[tuple[str, list[tuple[Any, ...]]]]:

@@ -13,8 +13,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final, Literal
-from urllib.parse import quote
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -22,6 +21,7 @@ from manager.adapters.raft_mark import CommitMark
 from manager.adapters.raft_records import RecordCodec, SnapshotRecord, StateRecord
 from manager.core.raft.messages import Entry, EntryId
 from manager.ports.raft_storage import StoredSnapshot, WriteBatch
+from process.sqlite import OpenMode, open_database
 
 _INSERT_ENTRY = "INSERT INTO log (position, term, kind, payload, checksum) VALUES (?, ?, ?, ?, ?)"
 _UPDATE_STATE = "UPDATE state SET payload = ?, checksum = ? WHERE id = 1"
@@ -257,19 +257,6 @@ class RaftFile:
         self._wal_bytes += 2 * _PAGE_BYTES
 
 
-def connect(path: Path, mode: Literal["ro", "rw", "rwc"]) -> sqlite3.Connection:
-    """Open the file. In `with connection:`, the first change begins a transaction.
-
-    mode:  SQLite's open mode. "ro" is read-only, and leaves even a damaged write-ahead log
-           unchanged. "rw" needs an existing file, and "rwc" creates the file if necessary.
-    """
-    uri = f"file:{quote(str(path))}?mode={mode}"
-    # Only one thread at a time uses the connection, but not always the same one.
-    connection = sqlite3.connect(uri, uri=True, check_same_thread=False)
-    try:
-        for pragma in () if mode == "ro" else _PRAGMAS:
-            connection.execute(f"PRAGMA {pragma}").fetchall()
-    except BaseException:
-        connection.close()
-        raise
-    return connection
+def connect(path: Path, mode: OpenMode) -> sqlite3.Connection:
+    """Open the file. The mode "ro" leaves even a damaged write-ahead log unchanged."""
+    return open_database(path, mode, () if mode == "ro" else _PRAGMAS)
