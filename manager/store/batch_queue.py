@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Any, Final
 
-from api.errors import Unavailable
+from api.errors import Overloaded
 from manager.core.store.entry import Change, EntryBuilder, EntryFull
 from manager.core.store.transaction import Transaction
 from manager.ports.outcomes import NotDone
@@ -15,15 +15,14 @@ from process.time_slice import TimeSlice
 
 MAX_QUEUED_BATCHES: Final = 10_000
 MAX_ATTEMPTS: Final = 10
+_RETRY_AFTER_S: Final = 5
 
 
-class TooManyWaiting(Unavailable):
+class TooManyWaiting(Overloaded):
     """The log cannot keep up with the writes."""
 
     def __init__(self) -> None:
-        super().__init__(
-            f"{MAX_QUEUED_BATCHES} changes are waiting to be committed: try again later"
-        )
+        super().__init__(f"{MAX_QUEUED_BATCHES} writes wait to be committed", _RETRY_AFTER_S)
 
 
 class _Stopped(NotDone):

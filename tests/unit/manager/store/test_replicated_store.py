@@ -11,6 +11,7 @@ import pytest_asyncio
 from msgspec.structs import replace
 
 from api.cluster_errors import ServiceExists, StaleVersion
+from api.errors import Overloaded
 from manager.core.objects.service import Service
 from manager.core.store.command import Action
 from manager.core.store.entry import Change, EntryLimits
@@ -366,3 +367,17 @@ async def test_damaged_snapshot_leaves_the_state_unchanged(harness: StoreHarness
         harness.store.load(list(harness.store.snapshot())[:-1])(1)
 
     assert ["a"] == harness.names()
+
+
+async def test_write_past_the_limit_of_the_queue_is_told_when_to_retry(
+    harness: StoreHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("manager.store.batch_queue.MAX_QUEUED_BATCHES", 2)
+
+    *accepted, refused = await asyncio.gather(
+        *(harness.store.update(lambda _: "done") for _ in range(3)), return_exceptions=True
+    )
+
+    assert accepted == ["done", "done"]
+    assert isinstance(refused, Overloaded)
+    assert refused.retry_after_s == 5
