@@ -263,6 +263,13 @@ class ClientCall(Call):
         if self._failure is not None:
             raise self._failure
 
+    def try_write(self, request: Any) -> bool:
+        """Send a further request if that needs no wait; return whether it was sent."""
+        if self._is_done or not self._try_write(pack_message(self._method.encode_request(request))):
+            return False
+        self.connection.flush()
+        return True
+
     async def done_writing(self) -> None:
         """End the stream of requests."""
         if not self.id:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import cache
 
 from prometheus_client.metrics import Counter, Histogram
 from prometheus_client.metrics_core import GaugeMetricFamily
@@ -49,12 +50,13 @@ class PrometheusMetrics:
             buckets=_BUCKETS_S,
             registry=self._registry,
         )
-        self._proposal_count = Counter(
+        proposal_count = Counter(
             "skep_raft_proposals",
             "Proposals made on this manager, by outcome.",
             ["outcome"],
             registry=self._registry,
         )
+        self._get_proposal_count = cache(proposal_count.labels)
 
     def observe_write(self, seconds: float) -> None:
         """Record the duration of a durable write to the Raft log."""
@@ -62,7 +64,7 @@ class PrometheusMetrics:
 
     def observe_proposal(self, outcome: str, seconds: float) -> None:
         """Record the outcome of a proposal (committed, dropped, unknown) and its duration."""
-        self._proposal_count.labels(outcome).inc()
+        self._get_proposal_count(outcome).inc()
         self._proposal_duration.observe(seconds)
 
     def render(self, extra_gauges: Iterable[Gauge] = ()) -> bytes:

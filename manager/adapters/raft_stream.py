@@ -30,9 +30,15 @@ class Outbox:
         self._messages: deque[Message] = deque()
         self._bytes = 0
         self._changed = asyncio.Event()
+        self.idle_call: ClientCall | None = None
+        """The stream, while its task has nothing to send."""
 
     def put(self, message: Message) -> bool:
-        """Queue a message; return False if the queue is full."""
+        """Send a message at once if possible, or queue it; return False if the queue is full."""
+        call = self.idle_call
+        if call is not None and call.try_write(StepRequest(messages=[to_wire(message)])):
+            return True
+        self.idle_call = None
         size = size_of(message)
         if self._bytes + size > _MAX_QUEUE_BYTES or len(self._messages) >= _MAX_QUEUE_MESSAGES:
             return False
@@ -59,7 +65,7 @@ class Outbox:
 
     def set_address(self, address: str) -> None:
         """Change the peer's address, which makes the current stream reconnect."""
-        self.address = address
+        self.address, self.idle_call = address, None
         self._changed.set()
 
     def wake(self) -> None:
@@ -89,11 +95,13 @@ async def stream_messages(outbox: Outbox, stub: Stub, greeting: Greeting) -> NoR
                 raise StreamEnded("the peer closed the stream")
             await write_request(call, request, _WRITE_TIMEOUT_S)
             while not (messages := outbox.take()) and not call.done():
+                outbox.idle_call = call
                 await outbox.wait_changed()
                 if outbox.address != address:
                     raise StreamEnded("the peer's address has changed")
             request = StepRequest(messages=[to_wire(message) for message in messages])
     finally:
+        outbox.idle_call = None
         call.cancel()
 
 

@@ -14,14 +14,15 @@ Invariants:
 - Nothing is acknowledged before its fsync.
 - A new commit index alone causes no write, but is stored with the next write (docs/decisions/0011).
 - A read joins the next ReadIndex round, never a round that is already in flight.
-- During a burst of writes, followers learn of a commit up to 10 ms later (commit_notices.py).
+- During a burst of writes, followers learn of a commit up to 10 ms later, and the followers beyond
+  the quorum also of the entries (append_batcher.py).
 - A new leader accepts no proposals before it has applied an entry of its own term.
 - A snapshot is on disk before the log is compacted. While it is being sent to a slow follower, it
   is retained together with the entries that follow it.
 - A removed member is notified and stops; its messages are rejected from then on. A node that has
   lost its log must rejoin with a new Raft id.
-- Proposals and a leader's finished writes are processed immediately (`RaftDriver.process_now`);
-  everything else waits for the next iteration of the event loop.
+- Proposals, reads, received messages and finished writes are processed immediately
+  (`RaftDriver.process_now`); everything else waits for the next iteration of the event loop.
 - A follower that keeps up acknowledges an append before it applies the entries committed by it.
 
 Limits: 1.5 MiB per command; 64 MiB of uncommitted proposals; a snapshot every 10,000 entries or

@@ -61,23 +61,32 @@ class ReadBarriers:
 
         Errors:  NoLeader; Overloaded if there is a leader, and it or this member is too slow.
         """
-        waiter: _Waiter = asyncio.get_running_loop().create_future()
+        loop = asyncio.get_running_loop()
+        waiter: _Waiter = loop.create_future()
         self._queued.append(waiter)
         if not self._in_flight:
             self._start_round(now_s)
         if waiter.done():
             return
+
+        def check(checks_left: int) -> None:
+            nonlocal timer
+            if waiter.done():
+                return
+            if not self._has_leader():
+                waiter.set_exception(NoLeader())
+            elif not checks_left:
+                waiter.set_exception(Overloaded("a read was not confirmed in time", 5))
+            else:
+                delay_s = self._timeout_s / _CHECKS_PER_TIMEOUT
+                timer = loop.call_later(delay_s, check, checks_left - 1)
+
+        # A timer that fails the waiter costs a third of `asyncio.wait`.
+        timer = loop.call_later(self._timeout_s, check, (_MAX_TIMEOUTS - 1) * _CHECKS_PER_TIMEOUT)
         try:
-            timeout_s = self._timeout_s
-            for _ in range(1 + (_MAX_TIMEOUTS - 1) * _CHECKS_PER_TIMEOUT):
-                if (await asyncio.wait((waiter,), timeout=timeout_s))[0]:
-                    return
-                if not self._has_leader():
-                    raise NoLeader
-                timeout_s = self._timeout_s / _CHECKS_PER_TIMEOUT
-            raise Overloaded("a read was not confirmed in time", retry_after_s=5)
+            await waiter
         finally:
-            waiter.cancel()
+            timer.cancel()
 
     async def wait_applied(self, index: int) -> None:
         """Return when an entry that is known to be committed is applied here."""

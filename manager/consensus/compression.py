@@ -42,6 +42,8 @@ def decompress_entries(entries: list[Entry], max_bytes: int) -> list[Entry]:
 
     The first entry is always included, even if it is larger.
     """
+    if len(entries) == 1:
+        return [decompress(entries[0])]
     size, count = 0, 0
     for entry in entries:
         size += ENTRY_OVERHEAD_BYTES + uncompressed_size(entry) + len(entry.key)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 
 import structlog
 
+from manager.consensus.append_batcher import AppendBatcher
 from manager.consensus.applier import Applier
 from manager.consensus.barriers import ReadBarriers
-from manager.consensus.commit_notices import CommitNoticeFilter
 from manager.consensus.driver import RaftDriver
 from manager.consensus.inbound import PeerReceiver
 from manager.consensus.leadership import LeaderState, LeaderTracker
@@ -62,11 +62,11 @@ class Consensus:
         self._raft_id = stored.raft_id
         self._storage = log
         self._transport = transport
-        self._commit_notices = CommitNoticeFilter(transport.send)
         self._state_machine = machine
         self._clock = clock
         self._cache = LogCache(stored)
         self._raft = Raft(_build_raft_config(stored.raft_id, random_below, settings), self._cache)
+        self._appends = AppendBatcher(transport.send, self._raft.is_spare)
         self._proposals = PendingProposals()
         self._leadership = LeaderTracker()
         self._barriers = self._create_barriers(random_below)
@@ -75,7 +75,7 @@ class Consensus:
             log, self._cache, settings, stored.snapshot, self._capture_state
         )
         self._inbound = PeerReceiver(
-            self._raft_id, self._raft, log, transport, self._applier, self._deliver, clock
+            self._raft_id, self._raft, log, transport, self._applier, self._receive, clock
         )
         self._writer = self._create_writer(stored.hard_state)
         self._driver = self._create_driver()
@@ -200,7 +200,7 @@ class Consensus:
             raise NotDone(error.message) from error
         assert entry_id is not None, "proposals are not forwarded"
         outcome = self._proposals.wait(entry_id)
-        self._commit_notices.count_proposal(self._clock.now_s())
+        self._appends.count_proposal(self._clock.now_s())
         self._driver.process_now()
         return await outcome
 
@@ -328,15 +328,18 @@ class Consensus:
     def _deliver(self, message: Message) -> None:
         self._driver.deliver(message)
 
+    def _receive(self, messages: Sequence[Message]) -> None:
+        self._driver.receive(messages)
+
     def _on_written(self) -> None:
-        self._driver.on_written()
+        self._driver.process_now()
 
     def _send(self, message: Message) -> None:
         if message.kind is MessageKind.SNAPSHOT:
             if self._group is not None:
                 self._group.create_task(self._send_snapshot(message), name="raft.send_snapshot")
         else:
-            self._commit_notices.send(message)
+            self._appends.send(message)
 
     async def _send_snapshot(self, message: Message) -> None:
         assert message.snapshot is not None

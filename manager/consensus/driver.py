@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import structlog
 
@@ -68,25 +68,28 @@ class RaftDriver:
         else:
             self._process()
 
-    def on_written(self) -> None:
-        """Continue after a write. A follower first lets the transport send its acknowledgement."""
-        if self._is_leader:
-            self.process_now()
-        else:
-            self.wake()
-
     def stop(self) -> None:
         """Stop processing permanently."""
         self._has_stopped = True
 
     def deliver(self, message: Message) -> None:
-        """Route a storage worker's response to the local Raft core, or to the addressed peer."""
+        """Route a message to the local Raft core, or to the addressed peer.
+
+        The core's output waits for the caller's `process_now`, or the processing that is under way.
+        """
         if message.to == self._raft_id:
-            self.step(message)
+            self._step(message)
         else:
             self._send(message)
 
-    def step(self, message: Message) -> None:
+    def receive(self, messages: Sequence[Message]) -> None:
+        """Pass a peer's messages to the Raft core, and process its output."""
+        for message in messages:
+            self.deliver(message)
+        if not self._is_scheduled:  # otherwise each request could run a whole time slice
+            self.process_now()
+
+    def _step(self, message: Message) -> None:
         """Pass a message to the Raft core; log and drop invalid messages."""
         try:
             self._raft.step(message)
@@ -94,7 +97,6 @@ class RaftDriver:
             log.info("raft.message_refused", reason=error.message, sender=message.sender)
         except (ProposalDropped, ProposalTooLarge) as error:
             log.debug("raft.forwarded_proposal_dropped", reason=error.message)
-        self.wake()
 
     def tick(self) -> None:
         """Advance the core's clock by one tick."""
@@ -133,13 +135,12 @@ class RaftDriver:
         if ready.soft_state:
             self._is_leader = ready.soft_state.role is RaftRole.LEADER
         for message in ready.messages:
-            match message.to:
-                case to if to == LOCAL_APPEND:
-                    self._writer.put(message)
-                case to if to == LOCAL_APPLY:
-                    self._applier.put(message)
-                case _:
-                    self._send(message)
+            if message.to == LOCAL_APPEND:
+                self._writer.put(message)
+            elif message.to == LOCAL_APPLY:
+                self._applier.put(message)
+            else:
+                self._send(message)
         if ready.soft_state or ready.read_states:
             self._on_state(ready)
         return True

@@ -33,7 +33,7 @@ class PeerReceiver:
         storage: RaftStorage,
         transport: RaftTransport,
         applier: Applier,
-        step: Callable[[Message], None],
+        step: Callable[[Sequence[Message]], None],
         clock: Clock,
     ) -> None:
         self._raft_id = raft_id
@@ -83,8 +83,11 @@ class PeerReceiver:
                 raise InvalidArgument(
                     "a raft message has the wrong sender, or is on the wrong stream"
                 )
-            if not self._is_deactivated or message.kind not in _LEADER_AND_CANDIDATE_KINDS:
-                self._step(message)
+        if self._is_deactivated:
+            messages = [
+                message for message in messages if message.kind not in _LEADER_AND_CANDIDATE_KINDS
+            ]
+        self._step(messages)
 
     async def receive_snapshot(
         self, sender: int, message: Message, chunks: AsyncIterator[bytes]
@@ -106,7 +109,7 @@ class PeerReceiver:
             if snapshot.meta.index > self._applier.last_applied.index:
                 self._staged = await self._stage_snapshot(snapshot.meta, snapshot.data, chunks)
             self._last_contact_s[sender] = self._clock.now_s()
-            self._step(message)
+            self._step([message])
         finally:
             self._is_receiving = False
 

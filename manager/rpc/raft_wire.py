@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import cache
+
 from manager.core.raft.errors import MessageRefused
 from manager.core.raft.messages import (
     ConfState,
@@ -16,6 +18,9 @@ from protos.skep.v1 import raft_pb2 as pb
 
 ENTRY_OVERHEAD_BYTES = 48
 MESSAGE_OVERHEAD_BYTES = 128
+# Calling an enum takes a microsecond. Invalid numbers raise, so they are not cached.
+_to_message_kind = cache(MessageKind)
+_to_entry_kind = cache(EntryKind)
 
 
 def to_wire(message: Message) -> pb.RaftMessage:
@@ -57,8 +62,8 @@ def to_wire(message: Message) -> pb.RaftMessage:
 def from_wire(wire: pb.RaftMessage) -> Message:
     """Convert a message from protobuf. Errors: MessageRefused for an unknown or local kind."""
     try:
-        kind = MessageKind(wire.kind)
-        entries = tuple(_entry_from_wire(entry) for entry in wire.entries)
+        kind = _to_message_kind(wire.kind)
+        entries = tuple(map(_entry_from_wire, wire.entries))
     except ValueError as error:
         raise MessageRefused(f"invalid raft message: {error}") from error
     if kind >= MessageKind.STORAGE_APPEND:
@@ -92,7 +97,7 @@ def _entry_from_wire(wire: pb.RaftEntry) -> Entry:
     return Entry(
         term=wire.term,
         index=wire.index,
-        kind=EntryKind(wire.kind),
+        kind=_to_entry_kind(wire.kind),
         data=wire.data,
         key=wire.key,
     )

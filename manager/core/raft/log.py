@@ -61,6 +61,8 @@ class RaftLog:
 
     def last_id(self) -> EntryId:
         """Return the id of the last entry."""
+        if entries := self.unstable.entries:
+            return EntryId(term=entries[-1].term, index=entries[-1].index)
         last = self.last_index()
         return EntryId(term=self.term(last), index=last)
 
@@ -177,7 +179,8 @@ class RaftLog:
 
         allow_unstable: include entries that are not stored yet.
         """
-        if not self.has_next_committed(allow_unstable=allow_unstable):
+        is_applied = self.applying == self.committed
+        if is_applied or not self.has_next_committed(allow_unstable=allow_unstable):
             return []
         hi = self._max_appliable(allow_unstable=allow_unstable) + 1
         return self.slice(self.applying + 1, hi, self._max_apply_bytes - self._applying_bytes)

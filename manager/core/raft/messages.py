@@ -211,4 +211,7 @@ def decode_conf_change(data: bytes) -> ConfChange:
 
 def entries_size(entries: tuple[Entry, ...] | list[Entry]) -> int:
     """Return the size of entries for size limits, in bytes."""
-    return sum(ENTRY_OVERHEAD_BYTES + len(entry.data) + len(entry.key) for entry in entries)
+    size = 0
+    for entry in entries:  # usually one, for which a generator takes four times as long
+        size += ENTRY_OVERHEAD_BYTES + len(entry.data) + len(entry.key)
+    return size

@@ -1,6 +1,6 @@
 """Quorum calculations for majority and joint configurations: commit indexes and vote results.
 
-An empty set of voters accepts everything, so a non-joint configuration needs no special case.
+An empty set of voters accepts everything. Outside a joint configuration, `outgoing` is empty.
 """
 
 from __future__ import annotations
@@ -34,7 +34,8 @@ def joint_committed_index(
     voters: Collection[int], outgoing: Collection[int], match_index_of: Callable[[int], int]
 ) -> int:
     """Return the highest index replicated on a majority of both sets."""
-    return min(committed_index(voters, match_index_of), committed_index(outgoing, match_index_of))
+    index = committed_index(voters, match_index_of)
+    return min(index, committed_index(outgoing, match_index_of)) if outgoing else index
 
 
 def vote_result(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResult:
@@ -53,6 +54,8 @@ def joint_vote_result(
     voters: Collection[int], outgoing: Collection[int], votes: Mapping[int, bool]
 ) -> VoteResult:
     """Return the result of a vote that needs majorities of both sets."""
+    if not outgoing:
+        return vote_result(voters, votes)
     results = {vote_result(voters, votes), vote_result(outgoing, votes)}
     if VoteResult.LOST in results:
         return VoteResult.LOST

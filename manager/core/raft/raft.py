@@ -121,6 +121,10 @@ class Raft:
         is_applied = state.log.applied == state.log.committed
         return is_applied and state.role is RaftRole.LEADER and reads.is_only_voter(state)
 
+    def is_spare(self, peer: int) -> bool:
+        """Return whether this leader and the followers that are ahead of a peer are a quorum."""
+        return self._state.tracker.is_quorum_ahead_of(peer, self._state.id)
+
     def transfer_leader(self, to: int) -> None:
         """Transfer leadership to a voter, within one election timeout. Ignored without a leader."""
         state = self._state

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from manager.core.raft.messages import (
     LOCAL_APPEND,
     LOCAL_APPLY,
@@ -17,27 +19,36 @@ from manager.core.raft.status import SoftState
 class ReadyTracker:
     """Tracks the work handed to the driver, and the messages to deliver once it is done."""
 
-    __slots__ = ("_hard_state", "_soft_state", "_state", "_steps_on_advance")
+    __slots__ = ("_hard_state", "_may_apply_unstable", "_soft_state", "_state", "_steps_on_advance")
 
     def __init__(self, state: RaftState) -> None:
         self._state = state
         self._soft_state: SoftState = state.soft_state()
         self._hard_state: HardState = state.hard_state()
         self._steps_on_advance: list[Message] = []
+        # A synchronous driver stores entries before it applies them anyway. Asynchronous workers
+        # run in any order.
+        self._may_apply_unstable = not state.config.async_storage_writes
 
     def has_ready(self) -> bool:
         """Return whether there is any work."""
         state = self._state
-        log = state.log
+        log, hard_state, soft_state = state.log, self._hard_state, self._soft_state
         return bool(
             state.outbox
             or state.messages_after_append
             or state.read_states
             or log.unstable.has_next_entries()
-            or log.has_next_committed(allow_unstable=self._may_apply_unstable())
-            or log.unstable.next_snapshot()
-            or state.hard_state() != self._hard_state
-            or state.soft_state() != self._soft_state
+            or log.committed != hard_state.commit
+            or state.term != hard_state.term
+            or state.vote != hard_state.vote
+            or state.leader != soft_state.leader
+            or state.role is not soft_state.role
+            or (log.unstable.snapshot and log.unstable.next_snapshot())
+            or (
+                log.applying < log.committed
+                and log.has_next_committed(allow_unstable=self._may_apply_unstable)
+            )
         )
 
     def next_ready(self) -> Ready:
@@ -50,28 +61,12 @@ class ReadyTracker:
         else:
             messages = self._build_sync_messages(ready)
         self._accept(ready)
-        return Ready(
-            soft_state=ready.soft_state,
-            hard_state=ready.hard_state,
-            read_states=ready.read_states,
-            entries=ready.entries,
-            snapshot=ready.snapshot,
-            committed=ready.committed,
-            messages=tuple(messages),
-            must_sync=ready.must_sync,
-        )
+        return replace(ready, messages=tuple(messages))
 
     def advance(self) -> list[Message]:
         """Return the member's messages to itself, now that the work is done."""
         messages, self._steps_on_advance = self._steps_on_advance, []
         return messages
-
-    def _may_apply_unstable(self) -> bool:
-        """Return whether entries may be applied before they are stored.
-
-        A synchronous driver persists them first anyway. Asynchronous workers run in any order.
-        """
-        return not self._state.config.async_storage_writes
 
     def _collect(self) -> Ready:
         state = self._state
@@ -86,7 +81,7 @@ class ReadyTracker:
             read_states=tuple(state.read_states),
             entries=entries,
             snapshot=log.unstable.next_snapshot(),
-            committed=tuple(log.next_committed(allow_unstable=self._may_apply_unstable())),
+            committed=tuple(log.next_committed(allow_unstable=self._may_apply_unstable)),
             # The member can recover a lost commit index, but not a lost term, vote or entry.
             must_sync=bool(entries)
             or (hard_state.term, hard_state.vote) != (prev_hard_state.term, prev_hard_state.vote),
@@ -101,7 +96,7 @@ class ReadyTracker:
         state.messages_after_append = []
         state.log.unstable.accept_in_progress()
         if ready.committed:
-            state.log.accept_committed(ready.committed, allow_unstable=self._may_apply_unstable())
+            state.log.accept_committed(ready.committed, allow_unstable=self._may_apply_unstable)
 
     def _build_sync_messages(self, ready: Ready) -> list[Message]:
         """Return the messages to peers, and hold back self-addressed messages for `advance`."""

@@ -134,4 +134,7 @@ class RaftState:
 
 def payload_size(entries: tuple[Entry, ...] | list[Entry]) -> int:
     """Return the size of the entries' data only, so that empty entries never hit a limit."""
-    return sum(len(entry.data) for entry in entries)
+    size = 0
+    for entry in entries:  # usually one, for which a generator takes four times as long
+        size += len(entry.data)
+    return size

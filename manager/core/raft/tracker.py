@@ -68,6 +68,15 @@ class ProgressTracker:
         }
         return self.tally_votes(active) is VoteResult.WON
 
+    def is_quorum_ahead_of(self, id_: int, leader: int) -> bool:
+        """Return whether the leader and the members ahead of one are a quorum. Ids break ties."""
+        own = self.peers.get(id_)
+        if own is None:
+            return False
+        rank = (own.match, id_)
+        ahead = {other: (peer.match, other) > rank for other, peer in self.peers.items()}
+        return self.tally_votes(ahead | {leader: True}) is VoteResult.WON
+
     def record_vote(self, id_: int, is_granted: bool) -> None:
         """Record a vote; only each member's first one counts."""
         self.votes.setdefault(id_, is_granted)

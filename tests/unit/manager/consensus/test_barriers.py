@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from typing import Any
 
 import pytest
 
@@ -136,11 +137,13 @@ async def test_reader_fails_within_five_seconds_if_the_leader_is_given_up_late(
     """With two of five left, the leader first steps down, and then the follower times out."""
     waits_s: list[float] = []
 
-    async def time_out(waiters: object, timeout: float) -> tuple[object, object]:
-        waits_s.append(timeout)
-        return (), waiters
+    loop = asyncio.get_running_loop()
 
-    monkeypatch.setattr(asyncio, "wait", time_out)
+    def expire_at_once(delay_s: float, *call: Any) -> asyncio.Handle:
+        waits_s.append(delay_s)
+        return loop.call_soon(*call)
+
+    monkeypatch.setattr(loop, "call_later", expire_at_once)
     barriers = ReadBarriers(
         lambda _: None, prefix=b"p", retry_s=1, timeout_s=3, has_leader=lambda: sum(waits_s) < 3.2
     )

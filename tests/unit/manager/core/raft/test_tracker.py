@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from manager.core.raft.errors import ChangeRefused, ProposalDropped
+from manager.core.raft.members import Configuration
 from manager.core.raft.messages import (
     ConfChange,
     ConfChangeKind,
@@ -16,6 +17,7 @@ from manager.core.raft.messages import (
     encode_conf_change,
 )
 from manager.core.raft.status import RaftRole
+from manager.core.raft.tracker import ProgressTracker
 from tests.fakes.raft_members import RaftGroup, SingleMember, message
 
 
@@ -325,3 +327,24 @@ def test_joint_configuration_is_left_once_and_not_before_the_log_is_applied() ->
     empty = [entry.term for entry in entries if entry.kind is EntryKind.NORMAL and not entry.data]
     assert [2, 3] == empty
     assert () == cluster[2].status().conf.voters_outgoing
+
+
+@pytest.mark.parametrize(
+    ("config", "matches", "spare"),
+    [
+        (Configuration(voters=frozenset({1, 2})), {2: 5}, set()),
+        (Configuration(voters=frozenset({1, 2, 3})), {2: 5, 3: 4}, {3}),
+        (Configuration(voters=frozenset({1, 2, 3})), {2: 5, 3: 5}, {2}),
+        (Configuration(voters=frozenset({1, 2, 3, 4, 5})), {2: 9, 3: 1, 4: 8, 5: 7}, {3, 5}),
+        (Configuration(voters=frozenset({1, 2}), learners=frozenset({3})), {2: 4, 3: 5}, set()),
+    ],
+)
+def test_followers_behind_the_first_quorum_are_spare(
+    config: Configuration, matches: dict[int, int], spare: set[int]
+) -> None:
+    tracker = ProgressTracker(max_inflight_messages=1, max_inflight_bytes=1)
+    tracker.switch(config, 9)
+    for member, match in matches.items():
+        tracker.peers[member].match = match
+
+    assert {member for member in matches if tracker.is_quorum_ahead_of(member, 1)} == spare
