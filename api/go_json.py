@@ -100,20 +100,15 @@ class _NormalizerFactory:
         def normalize(value: Any) -> Any:
             if not isinstance(value, dict):
                 return value
+            if not value.keys() <= fields.keys():
+                return _normalize_any_case(value, fields, names_by_folded_key)
             result = {}
-            seen: dict[str, Any] = {}
-            for raw_key, item in value.items():
-                key = raw_key if raw_key in fields else names_by_folded_key.get(fold_key(raw_key))
-                if key is None:
-                    result[raw_key] = item
-                    continue
+            for key, item in value.items():
                 accepts_none, normalize_field = fields[key]
-                normalized = None if item is None else normalize_field(item)
-                if key in seen and _canonical(seen[key]) != _canonical(normalized):
-                    raise DuplicateKey(raw_key)
-                seen[key] = normalized
-                if item is not None or accepts_none:
-                    result[key] = normalized
+                if item is not None:
+                    result[key] = item if normalize_field is _identity else normalize_field(item)
+                elif accepts_none:
+                    result[key] = None
             return result
 
         self._struct_normalizers[type_.cls] = normalize
@@ -146,7 +141,7 @@ class _NormalizerFactory:
         def normalize(value: Any) -> Any:
             if takes_string and isinstance(value, str):
                 return [value]
-            if not isinstance(value, list):
+            if not isinstance(value, list) or (normalize_item is _identity and None not in value):
                 return value
             return [zero() if element is None else normalize_item(element) for element in value]
 
@@ -158,6 +153,8 @@ class _NormalizerFactory:
             for part in type_.types
             if (normalizer := self.for_type(part)) is not _identity
         ]
+        if len(normalizers) == 1:
+            return normalizers[0]
 
         def normalize(value: Any) -> Any:
             for normalizer in normalizers:
@@ -165,6 +162,29 @@ class _NormalizerFactory:
             return value
 
         return normalize if normalizers else _identity
+
+
+def _normalize_any_case(
+    value: dict[str, Any],
+    fields: dict[str, tuple[bool, Normalizer]],
+    names_by_folded_key: dict[str, str],
+) -> dict[str, Any]:
+    """Normalize a struct that has unknown keys, or keys in another case."""
+    result = {}
+    seen: dict[str, Any] = {}
+    for raw_key, item in value.items():
+        key = raw_key if raw_key in fields else names_by_folded_key.get(fold_key(raw_key))
+        if key is None:
+            result[raw_key] = item
+            continue
+        accepts_none, normalize_field = fields[key]
+        normalized = None if item is None else normalize_field(item)
+        if key in seen and _canonical(seen[key]) != _canonical(normalized):
+            raise DuplicateKey(raw_key)
+        seen[key] = normalized
+        if item is not None or accepts_none:
+            result[key] = normalized
+    return result
 
 
 def _canonical(value: Any) -> bytes:

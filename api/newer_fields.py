@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import cache
 from typing import Any, TypeVar
 
 from msgspec import NODEFAULT, Struct
@@ -23,7 +24,7 @@ def without_newer_fields(
     """
     warnings = []
     for path, since in added.items():
-        if version >= since or _is_unset(request, names := path.split(".")):
+        if version >= since or _is_unset(request, names := _split_path(path)):
             continue
         if (changed := _reset(request, names)) != request:
             request = changed
@@ -34,9 +35,15 @@ def without_newer_fields(
 def _is_unset(value: Any, path: Sequence[str]) -> bool:
     """Return whether a path ends at an empty value, without looking into lists and maps."""
     for name in path:
-        if isinstance(value, Struct):
-            value = getattr(value, name)
-    return not value
+        value = getattr(value, name, value)
+        if not value:
+            return True
+    return False
+
+
+@cache
+def _split_path(path: str) -> Sequence[str]:
+    return path.split(".")
 
 
 def _reset(value: Any, path: Sequence[str]) -> Any:

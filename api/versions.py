@@ -51,6 +51,7 @@ def format_version(version: Version) -> str:
     return f"{version[0]}.{version[1]}"
 
 
+@lru_cache(maxsize=32)
 def split_version(path: str) -> tuple[Version, str]:
     """Split a path into its API version and the rest. The default is the current version.
 
@@ -62,7 +63,6 @@ def split_version(path: str) -> tuple[Version, str]:
     return _parse_version(match[1], match[2]), path[match.end() :]
 
 
-@lru_cache(maxsize=64)
 def _parse_version(major: str, minor: str | None) -> Version:
     version = (int(major), int(minor or 0))
     if version < MINIMUM:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from functools import lru_cache
 from urllib.parse import quote
 
 from msgspec import Struct
@@ -72,6 +73,7 @@ class ManagerProxy:
         await response(scope, receive, send)
 
 
+@lru_cache(maxsize=32)
 def _is_for_manager(method: str, path: str) -> bool:
     if get_prefix(path) not in _PREFIXES:
         return False

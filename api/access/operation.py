@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import Enum, Flag, auto
-from typing import Literal
+from typing import Literal, Self
 
 from msgspec import Struct
 
@@ -72,6 +72,10 @@ class Server(Flag):
     """The daemon's BuildKit server: a gRPC call inside `POST /grpc`."""
     BUILD_CLIENT = auto()
     """The client of a build: a gRPC call that the daemon makes inside `POST /session`."""
+
+    def __contains__(self, other: Self) -> bool:
+        # Each request asks several times, and `Flag` takes five times as long.
+        return other._value_ & self._value_ == other._value_
 
 
 class Transfer(Enum):

@@ -312,7 +312,7 @@ for _operation in OPERATIONS:
     _INDEX.add(_operation.method, _operation.path, _operation)
 
 
-@lru_cache(maxsize=16)  # each middleware looks up the same request
+@lru_cache(maxsize=64)  # each middleware looks up the same request
 def find_operation(method: str, path: str) -> tuple[Operation, str] | None:
     """Return a request's operation and target, or None. `path` has no API version."""
     match = _INDEX.find(method, path)

@@ -6,14 +6,14 @@ import asyncio
 import ipaddress
 import re
 import socket
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from http import HTTPStatus
+from types import SimpleNamespace
 from urllib.parse import quote
 
 import msgspec
 import structlog
-from starlette.datastructures import State
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
@@ -48,7 +48,7 @@ class Api:
 
     def __init__(self, access: AccessControl = ALLOW_ALL) -> None:
         self.access = access
-        self.state = State()
+        self.state = SimpleNamespace()
         self.routes: list[RouteSpec] = []
         self._lazy_routes: dict[RouteModule, Sequence[str]] = {}
         self._dispatcher = Dispatcher(self._load_and_serve)
@@ -98,12 +98,12 @@ class Api:
         """
         self._forwarders.append(wrap)
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request."""
         if self._middleware_stack is None:
             self._middleware_stack = self._build_middleware_stack()
         scope["app"] = self
-        await self._middleware_stack(scope, receive, send)
+        return self._middleware_stack(scope, receive, send)
 
     def _build_middleware_stack(self) -> ASGIApp:
         """Return the routes behind `ApiMiddleware`, the forwarders and the access check."""
@@ -147,10 +147,10 @@ class ApiMiddleware:
             return
         started = False
 
-        async def tracking_send(message: Message) -> None:
+        def tracking_send(message: Message) -> Awaitable[None]:
             nonlocal started
             started = True
-            await send(message)
+            return send(message)
 
         try:
             app = _preprocess(scope) or self._app

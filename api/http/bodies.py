@@ -22,7 +22,7 @@ from api.http.hijack import get_connection
 from api.http.principals import get_annotations
 from api.http.routing import Dependency, Depends, Endpoint, find_dependency
 from api.json_errors import describe_json_error
-from api.json_keys import KeyScanner, check_value_count
+from api.json_keys import KeyScanner, check_value_count, decode_if_canonical
 from process.tasks import race
 
 JSON_LIMIT_BYTES = 4 << 20
@@ -98,6 +98,8 @@ def build_json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:
         check_value_count(raw)
         decoder, normalize, scanner = build_decoders()
         try:
+            if (members := decode_if_canonical(raw)) is not None:
+                return msgspec.convert(normalize(members), kind)
             if _has_exact_keys(scanner, raw) and b"null" not in raw:
                 return _decode_exact(decoder, normalize, raw)
             return msgspec.convert(normalize(msgspec.json.decode(raw) or {}), kind)

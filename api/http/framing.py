@@ -16,7 +16,6 @@ import asyncio
 import re
 from enum import Enum, auto
 from typing import Any
-from urllib.parse import unquote
 
 import httptools
 from uvicorn.config import Config
@@ -27,8 +26,9 @@ from api.http.chunks import ChunkScanner
 from api.http.hangup import HangupWatch
 from api.http.header_case import CanonicalHeaderTransport
 from api.http.hijack import CONNECTION_EXTENSION
-from api.http.peers import AUTHORIZATION_HEADER, take_bearer_token
+from api.http.peers import take_bearer_token
 from api.http.raw_stream import RawStream
+from api.http.request_head import HeadCache, RequestHead, build_head
 from api.http.request_runner import RequestRunner
 
 HEAD_LIMIT_BYTES = 64 << 10
@@ -40,7 +40,8 @@ DRAIN_LIMIT_BYTES = 1 << 20
 DISCARD_LIMIT_BYTES = 32 << 20
 HEAD_TIMEOUT_S = 300.0
 
-_ASGI_VERSIONS = {"version": "3.0", "spec_version": "2.3"}
+_FIXED_SCOPE = {"type": "http", "asgi": {"version": "3.0", "spec_version": "2.3"}, "root_path": ""}
+_KNOWN_HEADS = HeadCache()
 # Clients write a tar in parts of 512 bytes to 32 KiB. The application gets them in batches.
 _BODY_BATCH_BYTES = 128 << 10
 _BODY_BATCH_DELAY_S = 0.002
@@ -66,6 +67,8 @@ class FramingProtocol(HttpToolsProtocol):
     """uvicorn's HTTP/1.1 protocol, serving one request at a time, with half-close."""
 
     _chunks: ChunkScanner  # set for each chunked body
+    _head: RequestHead | None  # the last one that the parser has completed
+    _shared_scope: dict[str, Any]
 
     def __init__(
         self,
@@ -82,7 +85,6 @@ class FramingProtocol(HttpToolsProtocol):
         self._remaining_body_bytes = 0
         self._drained_bytes = 0
         self._framing_bytes = 0
-        self._is_chunked = False
         self._is_request_complete = False
         self._body_parts: list[bytes] = []
         self._body_bytes = 0
@@ -101,6 +103,8 @@ class FramingProtocol(HttpToolsProtocol):
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override] # as uvicorn's own
         """Start the timeouts for the client's first request head, and for an idle connection."""
         super().connection_made(transport)
+        addresses = {"server": self.server, "client": self.client, "scheme": self.scheme}
+        self._shared_scope = _FIXED_SCOPE | addresses
         self._head_timer = self.loop.call_later(HEAD_TIMEOUT_S, transport.abort)
         self._idle_timer = self.loop.call_later(self.timeout_keep_alive, self._close_if_idle)
 
@@ -160,32 +164,10 @@ class FramingProtocol(HttpToolsProtocol):
         self.headers.append((name.lower(), value))
 
     def on_headers_complete(self) -> None:
-        """Note how the body is delimited, and start the request."""
-        fields = dict(self.headers)
-        self._remaining_body_bytes = int(fields.get(b"content-length", 0))
-        self._is_chunked = b"transfer-encoding" in fields
-        self.scope = scope = self._build_scope()
+        """Start the request."""
+        self._head = build_head(self.parser, self.url, self.headers)
         self.headers = []  # the trailers must not reach the scope
-        if AUTHORIZATION_HEADER in fields:
-            take_bearer_token(scope)
-        self.cycle = RequestResponseCycle(
-            scope,
-            CanonicalHeaderTransport(self.transport),  # type: ignore[arg-type] # it has the methods that uvicorn calls
-            self.flow,
-            self.logger,
-            self.access_logger,
-            access_log=False,
-            default_headers=self.server_state.default_headers,
-            message_event=asyncio.Event(),
-            expect_100_continue=fields.get(b"expect", b"").lower() == b"100-continue",
-            # After a refused upgrade, the remaining bytes were meant as raw data, and must not
-            # become a request.
-            keep_alive=not self.wants_upgrade
-            and scope["http_version"] != "1.0"
-            and self.parser.should_keep_alive(),
-            on_response=self.on_response_complete,
-        )
-        self._runner.start(self.cycle)
+        self._start_request(self._head)
 
     def on_body(self, body: bytes) -> None:
         """Collect a part of the body, for `_deliver_body`."""
@@ -228,14 +210,13 @@ class FramingProtocol(HttpToolsProtocol):
         if self._head_timer is not None:
             self.buffer_partial(b"")
         end += len(_END_OF_HEAD)
-        head, rest = buffered[:end], buffered[end:]
-        if head == HTTP2_PREFACE and self.cycle is None:
-            head, self._has_http2_preface = _GRPC_UPGRADE_REQUEST, True
-        may_upgrade = b"upgrade" in head.lower()
-        self.wants_upgrade = may_upgrade and _CONNECTION_UPGRADE.search(head) is not None
-        self._feed(_UPGRADE_HEADER.sub(b"", head) if may_upgrade else head)
-        self._start_body()
-        return rest
+        if (head := _KNOWN_HEADS.get(buffered[:end])) is None:
+            self._parse_head(buffered[:end])
+        else:
+            self.wants_upgrade, self.phase = False, RequestPhase.READ_AHEAD
+            self._start_request(head)
+            self.on_message_complete()
+        return buffered[end:]
 
     def buffer_partial(self, partial_request: bytes) -> None:
         """Buffer a partial request and start its timeout; b"" marks the request as complete."""
@@ -246,25 +227,30 @@ class FramingProtocol(HttpToolsProtocol):
             self._head_timer.cancel()
             self._head_timer = None
 
-    def _build_scope(self) -> Any:
-        url = httptools.parse_url(self.url)
-        path = url.path.decode("ascii")
-        return {
-            "type": "http",
-            "asgi": _ASGI_VERSIONS,
-            "http_version": self.parser.get_http_version(),
-            "server": self.server,
-            "client": self.client,
-            "scheme": self.scheme,
-            "method": self.parser.get_method().decode("ascii"),
-            "root_path": "",
-            "path": unquote(path) if "%" in path else path,
-            "raw_path": url.path,
-            "query_string": url.query or b"",
-            "headers": self.headers,
-            "state": self.app_state.copy(),
-            "extensions": {CONNECTION_EXTENSION: self},
-        }
+    def _start_request(self, head: RequestHead) -> None:
+        scope: Any = self._shared_scope | head.scope_items
+        scope["headers"] = head.headers.copy()
+        scope["state"] = self.app_state.copy()
+        scope["extensions"] = {CONNECTION_EXTENSION: self}
+        if head.has_authorization:
+            take_bearer_token(scope)
+        self.scope = scope
+        self.cycle = RequestResponseCycle(
+            scope,
+            CanonicalHeaderTransport(self.transport),  # type: ignore[arg-type] # it has the methods that uvicorn calls
+            self.flow,
+            self.logger,
+            self.access_logger,
+            access_log=False,
+            default_headers=self.server_state.default_headers,
+            message_event=asyncio.Event(),
+            expect_100_continue=head.expects_continue,
+            # After a refused upgrade, the remaining bytes were meant as raw data, and must not
+            # become a request.
+            keep_alive=head.keep_alive and not self.wants_upgrade,
+            on_response=self.on_response_complete,
+        )
+        self._runner.start(self.cycle)
 
     def _close_if_idle(self) -> None:
         """Close the connection if it has served no request since the last call."""
@@ -289,13 +275,26 @@ class FramingProtocol(HttpToolsProtocol):
         elif self._eof:
             self.transport.close()
 
-    def _start_body(self) -> None:
+    def _parse_head(self, raw: bytes) -> None:
+        """Feed a head to the parser, and continue with the phase that it announces."""
+        if raw == HTTP2_PREFACE and self.cycle is None:
+            raw, self._has_http2_preface = _GRPC_UPGRADE_REQUEST, True
+        may_upgrade = b"upgrade" in raw.lower()
+        self.wants_upgrade = may_upgrade and _CONNECTION_UPGRADE.search(raw) is not None
+        self._head = None
+        self._feed(_UPGRADE_HEADER.sub(b"", raw) if may_upgrade else raw)
+        self._start_body(None if may_upgrade else raw)
+
+    def _start_body(self, cache_key: bytes | None) -> None:
+        head = self._head
         if self._is_request_complete:
+            if head is not None and cache_key is not None and not self._is_closing:
+                _KNOWN_HEADS.add(cache_key, head)
             self._finish_request()
-        elif self._is_chunked:
+        elif head is not None and head.is_chunked:
             self.phase, self._chunks = RequestPhase.CHUNKED_BODY, ChunkScanner()
-        elif self._remaining_body_bytes:
-            self.phase = RequestPhase.SIZED_BODY
+        elif head is not None and head.body_bytes:
+            self.phase, self._remaining_body_bytes = RequestPhase.SIZED_BODY, head.body_bytes
         else:
             # The parser would wait forever on input of another protocol, such as an HTTP/2 preface.
             self._reject("400 Bad Request")

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Annotated
+from urllib.parse import parse_qsl
 
-from starlette.datastructures import QueryParams
 from starlette.requests import Request
 
 from api.errors import InvalidArgument
@@ -29,14 +29,14 @@ _INT64_LIMIT = 1 << 63
 class Arguments:
     """The query arguments of a request. As in Go, the first value of a repeated name wins."""
 
-    __slots__ = ("_first_values", "_params")
+    __slots__ = ("_first_values", "_pairs")
 
-    def __init__(self, params: QueryParams) -> None:
-        self._params = params
-        self._first_values = dict(reversed(params.multi_items()))
+    def __init__(self, pairs: Sequence[tuple[str, str]]) -> None:
+        self._pairs = pairs
+        self._first_values = dict(reversed(pairs))
 
     def __contains__(self, name: str) -> bool:
-        return name in self._params
+        return name in self._first_values
 
     def without_newer_than(self, version: Version, added: Mapping[str, Version]) -> Arguments:
         """Drop the arguments that are newer than `version`; `added` maps names to versions."""
@@ -45,9 +45,7 @@ class Arguments:
         }
         if not newer:
             return self
-        return Arguments(
-            QueryParams([item for item in self._params.multi_items() if item[0] not in newer])
-        )
+        return Arguments([pair for pair in self._pairs if pair[0] not in newer])
 
     def text(self, name: str, default: str = "") -> str:
         """Return an argument's raw value; `default` if it is absent."""
@@ -55,7 +53,7 @@ class Arguments:
 
     def texts(self, name: str) -> list[str]:
         """Return all values of an argument that may be repeated."""
-        return self._params.getlist(name)
+        return [value for key, value in self._pairs if key == name]
 
     def boolean(self, name: str, default: bool = False) -> bool:
         """Return False for "", 0, no, false and none, else True; `default` if it is absent."""
@@ -68,7 +66,7 @@ class Arguments:
         Errors:  InvalidArgument for any other value.
         """
         value = self._first_values.get(name, "")
-        if value and value not in _STRICT_TRUE | _STRICT_FALSE:
+        if value and value not in _STRICT_TRUE and value not in _STRICT_FALSE:
             raise InvalidArgument(f"invalid value for {name}: {value[:64]}")
         return value in _STRICT_TRUE
 
@@ -108,14 +106,21 @@ class Arguments:
         return parse_filters(self._first_values.get(name, ""))
 
 
-_NO_ARGUMENTS = Arguments(QueryParams())
+_NO_ARGUMENTS = Arguments([])
+
+
+def parse_pairs(query: bytes) -> list[tuple[str, str]]:
+    """Return the names and values in a query string or a form."""
+    text = query.decode("latin-1")
+    if "%" in text or "+" in text:
+        return parse_qsl(text, keep_blank_values=True)
+    return [field.partition("=")[::2] for field in text.split("&") if field]
 
 
 async def parse_query(request: Request) -> Arguments:
     """Return the parameters in a request's query string."""
-    if not request.scope["query_string"]:
-        return _NO_ARGUMENTS
-    return Arguments(request.query_params)
+    query = request.scope["query_string"]
+    return Arguments(parse_pairs(query)) if query else _NO_ARGUMENTS
 
 
 async def _parse_query_and_form(request: Request) -> Arguments:
@@ -126,7 +131,7 @@ async def _parse_query_and_form(request: Request) -> Arguments:
     query = form + b"&" + request.scope["query_string"]
     if (known := get_annotations(request.scope)) is not None:
         known.exchange.query = query
-    return Arguments(QueryParams(query))
+    return Arguments(parse_pairs(query))
 
 
 Query = Annotated[Arguments, Depends(parse_query)]

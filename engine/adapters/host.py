@@ -7,6 +7,7 @@ import os
 import platform
 import shutil
 import uuid
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -18,11 +19,13 @@ from engine.core.runtime.tool_version import parse_version
 from engine.ports.host import HostInfo, SupportedLimits, ToolVersion
 from engine.settings import LiveSettings
 from process.atomic_files import replace_file
+from process.ttl_cache import TtlCache
 from process.version import revision
 
 log = structlog.get_logger(__name__)
 
 _VERSION_TIMEOUT_S = 5.0
+_PROBE_TTL_S = 0.02
 _PLATFORMS = {
     "x86_64": "amd64",
     "aarch64": "arm64",
@@ -47,6 +50,7 @@ class LinuxHost:
         self._settings = settings
         self._info: asyncio.Task[HostInfo] | None = None
         self._cached_runtime = ""
+        self._probes = TtlCache[Path | str, bool](_PROBE_TTL_S)
         self._features: dict[tuple[str, ...], asyncio.Task[str]] = {}
 
     async def info(self) -> HostInfo:
@@ -73,17 +77,23 @@ class LinuxHost:
 
     def is_forwarding(self) -> bool:
         """Return whether the kernel currently forwards IPv4."""
-        return _read(_IP_FORWARD) == "1"
+        return self._probe(_IP_FORWARD, lambda: _read(_IP_FORWARD) == "1")
 
     def has_binary(self, path: str) -> bool:
-        """Return whether a binary is installed. `shutil.which` takes five times as long."""
-        directories = os.environ.get("PATH", os.defpath).split(os.pathsep)
-        files = [path] if "/" in path else [f"{directory}/{path}" for directory in directories]
-        return any(os.access(file, os.X_OK) and not os.path.isdir(file) for file in files)
+        """Return whether a binary is installed."""
+        return self._probe(path, lambda: shutil.which(path) is not None)
 
     def count_open_files(self) -> int:
         """Return the number of descriptors that this process has open."""
         return len(os.listdir("/proc/self/fd"))
+
+    def _probe(self, key: Path | str, check: Callable[[], bool]) -> bool:
+        """Return the result of a check of the file system, which a burst of requests shares."""
+        result = self._probes.get(key)
+        if result is None:
+            result = check()
+            self._probes.put(key, result)
+        return result
 
     async def _collect_info(self) -> HostInfo:
         settings = self._settings.current

@@ -61,6 +61,8 @@ async def list_containers(
     check_list_filters(filters)
     selects_stopped = include_stopped or limit > 0 or includes_stopped(filters)
     records = _select_records(env, filters, stacks, include_stopped=selects_stopped)
+    if not records:
+        return []
     if limit > 0:
         records = heapq.nlargest(limit, records, key=_created_ns)
     else:

@@ -30,7 +30,7 @@ def is_from_buildx(request: Request) -> bool:
     A local client is recognized by its process name. Behind ssh, TCP or a proxy, buildx is
     recognized by its tracing header while a BuildKit connection is open.
     """
-    if "traceparent" in request.headers and _get_buildkit_connection_count(request) > 0:
+    if _get_buildkit_connection_count(request) > 0 and "traceparent" in request.headers:
         return True
     connection = get_connection(request.scope)
     return connection is not None and connection.peer_process.endswith(("buildx", "compose"))

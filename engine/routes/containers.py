@@ -58,16 +58,17 @@ _USER_ALIASES_ONLY_SINCE = (1, 45)
 @router.get("/containers/json")
 async def list_all(request: Request, query: Query, env: Containers) -> Response:
     """List containers. Returns 400 for invalid filters."""
+    version = get_api_version(request)
     rows: list[ContainerSummary] = await list_containers(
         env,
         include_stopped=query.boolean("all"),
         limit=query.integer("limit"),
         size=query.boolean("size"),
         filters=query.filters(),
-        health=get_api_version(request) >= _HEALTH_IN_LIST_SINCE,
+        health=version >= _HEALTH_IN_LIST_SINCE,
         stacks=get_stacks(request, "list", "container"),
     )
-    if get_api_version(request) < _ANNOTATIONS_IN_LIST_SINCE:
+    if version < _ANNOTATIONS_IN_LIST_SINCE:
         rows = without_annotations(rows)
     return JsonResponse(rows)
 

@@ -38,6 +38,7 @@ class AdmissionQueue:
         self._arrivals_s: dict[object, float] = {}
         self._time_slice = TimeSlice()
         self._is_slice_requested = False
+        self._is_slice_old = True  # it began in an earlier iteration of the loop
 
     @property
     def waiting_count(self) -> int:
@@ -55,12 +56,20 @@ class AdmissionQueue:
         self.refusal_count += 1
         return Overloaded(f"too many {self.name}", self._hints.reserve_turn_s(self._clock.now_s()))
 
+    def is_open(self) -> bool:
+        """Return whether nobody waits, and this iteration of the loop has time for more work."""
+        if self._arrivals_s:
+            return False
+        if self._is_slice_old:
+            self._start_slice()
+        return not self._time_slice.is_over()
+
     async def enter(self) -> None:
         """Wait for the caller's turn. The caller must `leave` afterwards. Errors: Overloaded."""
-        if self._arrivals_s or self._slots.locked() or self._time_slice.is_over():
-            await self._wait_in_queue()
-        else:
+        if self.is_open() and not self._slots.locked():
             await self._slots.acquire()
+        else:
+            await self._wait_in_queue()
 
     def leave(self) -> None:
         """Make room for the next caller."""
@@ -100,4 +109,9 @@ class AdmissionQueue:
             raise
 
     def _start_slice(self) -> None:
-        self._time_slice, self._is_slice_requested = TimeSlice(), False
+        self._time_slice.restart()
+        self._is_slice_requested = self._is_slice_old = False
+        asyncio.get_running_loop().call_soon(self._mark_slice_old)
+
+    def _mark_slice_old(self) -> None:
+        self._is_slice_old = True

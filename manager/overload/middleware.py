@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable
 from contextlib import ExitStack
 from typing import Final
 
@@ -52,9 +53,14 @@ class RequestPacer:
         self._app = app
         self._queues = load.requests
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request. Errors: Overloaded."""
         lane = scope["state"][_LANE_KEY]
+        if lane is not Lane.LIST and self._queues[lane].is_open():
+            return self._app(scope, receive, send)
+        return self._serve_in_turn(lane, scope, receive, send)
+
+    async def _serve_in_turn(self, lane: Lane, scope: Scope, receive: Receive, send: Send) -> None:
         queue = self._queues[lane]
         await queue.enter()
         if lane is Lane.LIST:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from http import HTTPStatus
 
@@ -84,22 +84,23 @@ class LeaderProxy:
         self._leader_client = leader
         self._has_rollout_history = has_rollout_history
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request. Errors: NoLeader, OutcomeUnknown, and any error of a route."""
         forwarded: ForwardedState | None = scope["state"].get(FORWARDED_KEY)
         if forwarded is not None:
-            await self._serve_forwarded(forwarded, scope, receive, send)
-            return
+            return self._serve_forwarded(forwarded, scope, receive, send)
         server = _find_server(scope["method"], scope["path"])
         if Server.MANAGER in server:
-            await self._leadership.read_barrier()
-            await self._app(scope, receive, send)
-        elif Server.LEADER in server:
-            await self._serve_on_leader(scope, receive, send)
-        elif Server.LEADER_IF_REACHABLE in server:
-            await self._read_from_leader(scope, receive, send)
-        else:
-            await self._app(scope, receive, send)
+            return self._read_current(scope, receive, send)
+        if Server.LEADER in server:
+            return self._serve_on_leader(scope, receive, send)
+        if Server.LEADER_IF_REACHABLE in server:
+            return self._read_from_leader(scope, receive, send)
+        return self._app(scope, receive, send)
+
+    async def _read_current(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._leadership.read_barrier()
+        await self._app(scope, receive, send)
 
     async def _serve_forwarded(
         self, forwarded: ForwardedState, scope: Scope, receive: Receive, send: Send

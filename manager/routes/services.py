@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from starlette.responses import Response
 
 from api.errors import InvalidArgument
-from api.http.bodies import EmptyResponse, JsonResponse
+from api.http.bodies import EmptyResponse, JsonResponse, get_header
 from api.http.lists import describe_list, parse_page, respond_with_page
 from api.http.openapi import describe
 from api.http.principals import get_principal
@@ -46,7 +46,7 @@ async def post_service(
     env: Cluster, request: Request, spec: Annotated[ServiceSpec, body(ServiceSpec)]
 ) -> JsonResponse:
     """Create a service: 409 if its name is taken."""
-    auth = request.headers.get("x-registry-auth", "")
+    auth = get_header(request.scope, b"x-registry-auth")
     spec, warnings = restrict_spec_to_version(spec, get_api_version(request))
     created = await create_service(env, spec, auth, get_principal(request.scope))
     return JsonResponse(_with_warnings(created, warnings), status=201)
@@ -117,7 +117,7 @@ def _parse_registry_auth(request: Request, query: Arguments) -> str | AuthSource
 
     Errors:  InvalidArgument.
     """
-    if auth := request.headers.get("x-registry-auth", ""):
+    if auth := get_header(request.scope, b"x-registry-auth"):
         return auth
     try:
         return AuthSource(query.text("registryAuthFrom") or AuthSource.SPEC)

@@ -125,3 +125,23 @@ async def test_stop_does_not_wait_for_a_client_to_read_a_finished_response(
         await reader.readuntil(b"\r\n\r\n")
 
         await asyncio.wait_for(server.stop(grace_s=3600), 20)
+
+
+async def test_repeated_request_is_not_affected_by_changes_to_an_earlier_scope(tmp_path) -> None:
+    seen = []
+
+    async def app(scope, receive, send) -> None:
+        seen.append((scope["path"], scope["query_string"], [*scope["headers"]], await receive()))
+        scope["path"] = scope["state"]["user"] = "changed"
+        scope["headers"].clear()
+        await EmptyResponse()(scope, receive, send)
+
+    async with serve(app, tmp_path / "api.sock") as client, asyncio.timeout(20):
+        reader, writer = await client.open()
+        with closing(writer):
+            writer.write(b"GET /a%20b?c HTTP/1.1\r\nHost: x\r\n\r\n" * 3)
+            for _ in range(3):
+                await reader.readuntil(b"\r\n\r\n")
+
+    no_body = {"type": "http.request", "body": b"", "more_body": False}
+    assert seen == [("/a b", b"c", [(b"host", b"x")], no_body)] * 3

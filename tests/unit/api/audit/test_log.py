@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import pytest
-from starlette.datastructures import QueryParams
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
@@ -170,7 +169,7 @@ class Server:
         return (await self.client.request("POST", f"/services/{ref}/rollout/promote")).status
 
     async def list_warnings(self) -> list[str]:
-        return (await self.recorder.search(Arguments(QueryParams()))).Warnings
+        return (await self.recorder.search(Arguments([]))).Warnings
 
 
 @pytest.fixture

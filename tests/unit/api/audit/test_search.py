@@ -6,14 +6,13 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from starlette.datastructures import QueryParams
 
 from api.audit.core.query import AuditQuery, merge_pages
 from api.audit.core.record import format_time
 from api.audit.files import Series, SeriesWriter
 from api.audit.search import encode_query, parse_query, search_files
 from api.errors import InvalidArgument
-from api.http.query import Arguments
+from api.http.query import Arguments, parse_pairs
 from api.types.audit import AuditPage, AuditRecord
 
 
@@ -30,7 +29,7 @@ def build_record(second: int) -> AuditRecord:
 
 
 def parse(text: str | bytes) -> AuditQuery:
-    return parse_query(Arguments(QueryParams(text)))
+    return parse_query(Arguments(parse_pairs(text.encode() if isinstance(text, str) else text)))
 
 
 @pytest.fixture

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+from urllib.parse import parse_qsl
+
 import pytest
-from starlette.datastructures import QueryParams
 
 from api.errors import InvalidArgument
-from api.http.query import Arguments
+from api.http.query import Arguments, parse_pairs
 
 
 def _arguments(text: str) -> Arguments:
-    return Arguments(QueryParams(text))
+    return Arguments(parse_pairs(text.encode()))
 
 
 @pytest.mark.parametrize("value", ["1", "true", "True", "t", "yes", "anything"])
@@ -81,3 +82,8 @@ def test_strict_boolean_accepts_only_go_literals() -> None:
     assert [arguments.strict_boolean(name) for name in "abce"] == [True, False, False, False]
     with pytest.raises(InvalidArgument, match="invalid value for d: no"):
         arguments.strict_boolean("d")
+
+
+@pytest.mark.parametrize("text", ["a=1&a=2", "a&&b=", "=1&a==2;b", "a=%26+b", "a=\xe4"])
+def test_query_is_split_as_by_the_standard_library(text: str) -> None:
+    assert parse_pairs(text.encode("latin-1")) == parse_qsl(text, keep_blank_values=True)

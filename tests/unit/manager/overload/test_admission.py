@@ -77,3 +77,15 @@ async def test_work_that_never_awaits_is_spread_over_iterations(
 
     await callers
     assert served == ["request", "request", "heartbeat"] * 3
+
+
+async def test_idle_queue_admits_a_caller_without_a_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = FakeClock()
+    monkeypatch.setattr("manager.overload.admission.TimeSlice", partial(TimeSlice, 1, clock.now_s))
+    queue = _queue()
+    await _pass(queue, [], "first")
+
+    clock.advance(2)
+    await asyncio.sleep(0)
+
+    assert queue.is_open()
