@@ -23,6 +23,8 @@ def effective_version(
     history no longer covers `version`, return `version` itself, and the update is rejected as out
     of sequence.
     """
+    if version == current.meta.version_index:
+        return version
     states = store.states_since(table, current.id, version)
     if states and all(get_user_fields(state) == get_user_fields(current) for state in states):
         return current.meta.version_index

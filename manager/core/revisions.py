@@ -39,10 +39,16 @@ def record_revision(
     revisions.append(
         tx.revisions.create(_build_revision(after, newest.number if newest else 0, author))
     )
-    versions_in_use = {task.spec_version for task in tx.tasks.by(service=after.id)}
-    rollout = tx.rollouts.get(after.id)
+    if len(revisions) > MAX_REVISIONS:
+        _prune_revisions(tx, after.id, revisions[:-MAX_REVISIONS])
+
+
+def _prune_revisions(tx: Transaction, service_id: str, oldest: list[Revision]) -> None:
+    """Remove old revisions, unless a task or the rollout still uses them."""
+    versions_in_use = {task.spec_version for task in tx.tasks.by(service=service_id)}
+    rollout = tx.rollouts.get(service_id)
     stable_number = 0 if rollout is None else rollout.stable
-    for revision in revisions[:-MAX_REVISIONS]:
+    for revision in oldest:
         if revision.spec_version not in versions_in_use and revision.number != stable_number:
             tx.revisions.remove(revision.id)
 

@@ -10,6 +10,7 @@ from api.cluster_errors import IngressAttachment, PublishedPortTaken, References
 from api.errors import Forbidden
 from api.node_networks import find_predefined_network
 from api.types.cluster_networks import NetworkAttachmentConfig, PortConfig, PublishMode
+from api.types.container_spec import ContainerSpec
 from api.types.services import ServiceSpec
 from manager.access.core.sockets import check_socket_grant
 from manager.cluster.env import ClusterEnv
@@ -50,6 +51,8 @@ def resolve_networks(tx: View | Transaction, spec: ServiceSpec) -> ServiceSpec:
     Errors:  NoSuchNetwork, AmbiguousRef, LocalNetwork, IngressAttachment.
     """
     template = spec.TaskTemplate
+    if not spec.Networks and not template.Networks:
+        return spec
     return replace(
         spec,
         Networks=_resolve_attachments(tx, spec.Networks),
@@ -74,12 +77,24 @@ def check_references(tx: Transaction, spec: ServiceSpec) -> None:
     stored = tx.services.find(name=spec.Name)
     check_named_secrets(tx, spec.Labels, {} if stored is None else stored.spec.Labels)
     check_socket_grant(tx, spec, stored)
-    targets = [attachment.Target for attachment in (*spec.TaskTemplate.Networks, *spec.Networks)]
-    if missing := [id_ for id_ in targets if find_network(tx, id_) is None]:
-        raise ReferencesMissing("network", missing)
+    if attachments := (*spec.TaskTemplate.Networks, *spec.Networks):
+        _check_networks_exist(tx, attachments)
     container = spec.TaskTemplate.ContainerSpec
     if container is None:
         return
+    if container.Secrets or container.Configs:
+        _check_contents_exist(tx, container)
+    check_variable_values(tx, spec)
+    check_variable_templates(tx, spec)
+
+
+def _check_networks_exist(tx: Transaction, attachments: Iterable[NetworkAttachmentConfig]) -> None:
+    targets = [attachment.Target for attachment in attachments]
+    if missing := [id_ for id_ in targets if find_network(tx, id_) is None]:
+        raise ReferencesMissing("network", missing)
+
+
+def _check_contents_exist(tx: Transaction, container: ContainerSpec) -> None:
     secrets = [(reference.SecretID, reference.SecretName) for reference in container.Secrets]
     if missing := [
         name for id_, name in secrets if _get_reference_name(tx.secrets.get(id_)) != name
@@ -90,8 +105,6 @@ def check_references(tx: Transaction, spec: ServiceSpec) -> None:
         name for id_, name in configs if _get_reference_name(tx.configs.get(id_)) != name
     ]:
         raise ReferencesMissing("config", missing)
-    check_variable_values(tx, spec)
-    check_variable_templates(tx, spec)
 
 
 def _get_reference_name(stored: Secret | Config | None) -> str | None:
@@ -106,9 +119,11 @@ def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
     """
     check_hosts(tx, spec, service_id)
     ports = [] if spec.EndpointSpec is None else spec.EndpointSpec.Ports
+    if not (ports := [*ports, *health_ports(spec)]):
+        return
     service = tx.services.get(service_id)
     held = [] if service is None else service.endpoint.Ports  # these were checked before
-    ports = [port for port in (*ports, *health_ports(spec)) if port not in held]
+    ports = [port for port in ports if port not in held]
     ingress_ports = {
         _port_key(port) for port in ports if port.PublishedPort and not _is_host_mode(port)
     }

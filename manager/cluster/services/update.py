@@ -80,8 +80,10 @@ async def update_service(
     """
     sent = _restore_hidden_values(env, ref, version, spec)
     spec = normalize_spec(sent)
-    warnings = check_service_spec(spec, _list_stored_specs(env, ref))
-    current = await find_current_service(env, ref)
+    matches = env.store.view().services.lookup(ref)
+    warnings = check_service_spec(spec, _list_stored_specs(matches))
+    is_found = len(matches) == 1 and not matches[0].is_removed
+    current = matches[0] if is_found else await find_current_service(env, ref)
     auth = _select_registry_auth(current, registry_auth)
     check_content_rights(env, spec)
     image = await admit_image(env, ImageChange(spec, auth, current))
@@ -171,12 +173,11 @@ async def find_current_service(env: ClusterEnv, ref: str) -> Service:
     return await env.store.update(lambda tx: resolve_service(tx.services, ref))
 
 
-def _list_stored_specs(env: ClusterEnv, ref: str) -> list[ServiceSpec]:
+def _list_stored_specs(services: list[Service]) -> list[ServiceSpec]:
     """Return a service's current and previous spec.
 
     A client may roll back by sending the previous spec as an update.
     """
-    services = env.store.view().services.lookup(ref)
     return [spec for service in services for spec in (service.spec, service.previous_spec) if spec]
 
 
@@ -278,7 +279,7 @@ def _check_immutable_fields(old_spec: ServiceSpec, new_spec: ServiceSpec) -> Non
 
 def _mode_flags(mode: ServiceMode) -> tuple[bool, ...]:
     modes = (mode.Replicated, mode.Global, mode.ReplicatedJob, mode.GlobalJob)
-    return tuple(variant is not None for variant in modes)
+    return tuple(map(bool, modes))
 
 
 def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:

@@ -112,15 +112,19 @@ class EditableRows(Rows[T]):
 
 
 class _EditableRowsAttribute(Generic[T]):
-    """A transaction's attribute for the editable rows of one table."""
+    """A transaction's attribute for one table. After the first read, it is a plain one."""
 
-    __slots__ = ("_table",)
+    __slots__ = ("_name", "_table")
 
     def __init__(self, table: Table[T]) -> None:
         self._table = table
 
+    def __set_name__(self, _owner: type[Transaction], name: str) -> None:
+        self._name = name
+
     def __get__(self, transaction: Transaction, _owner: type[Transaction]) -> EditableRows[T]:
-        return transaction.rows(self._table)
+        rows = transaction.__dict__[self._name] = transaction.rows(self._table)
+        return rows
 
 
 class Transaction:
@@ -129,8 +133,6 @@ class Transaction:
     All writes are stamped with `now_ns`, and have a provisional version until the command is
     committed. One transaction serves all changes of an entry: `begin` starts each of them.
     """
-
-    __slots__ = ("_draft", "_journal", "_rows", "now_ns")
 
     clusters = _EditableRowsAttribute(CLUSTERS)
     nodes = _EditableRowsAttribute(NODES)

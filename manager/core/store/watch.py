@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import filterfalse, takewhile
+from operator import attrgetter
 from typing import Any, Final, Generic, TypeAlias
 
 from manager.core.store.apply import StoreEvent
@@ -21,6 +23,8 @@ MAX_HISTORY_EVENTS: Final = 2_000
 MAX_PENDING_EVENTS: Final = 50_000
 
 ANY_ACTION: Final = frozenset(Action)
+
+_get_kind = attrgetter("kind")
 
 RoutingKey: TypeAlias = tuple[str, str, str]
 """A routing key: (object kind, index name, key). A watch on one object uses the index "id"."""
@@ -54,7 +58,7 @@ class WatchFilter(Generic[T]):
             event.kind == self.table.kind
             and event.action in self.actions
             and (self.id is None or event.object.id == self.id)
-            and all(key in _keys(self.table, name, event) for name, key in self._normalized_keys())
+            and (not self.keys or self._has_keys(event))
             and (self.where is None or self.where(event.object))
         )
 
@@ -65,6 +69,9 @@ class WatchFilter(Generic[T]):
         for name, key in self._normalized_keys():
             return (self.table.kind, name, key)
         return None
+
+    def _has_keys(self, event: StoreEvent) -> bool:
+        return all(key in _keys(self.table, name, event) for name, key in self._normalized_keys())
 
     def _normalized_keys(self) -> Iterable[tuple[str, str]]:
         for name, key in self.keys.items():
@@ -197,10 +204,14 @@ class Watchers:
         if not events:
             return
         self._add_to_history(version, events)
-        for kinds, mailboxes in self._by_kind.items():
-            if matching := [event for event in events if event.kind in kinds]:
-                for mailbox in mailboxes:
-                    mailbox.put(matching)
+        changed_kinds = frozenset(map(_get_kind, events))
+        selections = {changed_kinds: list(events)}
+        for kinds in filterfalse(changed_kinds.isdisjoint, self._by_kind):
+            selected_kinds = kinds & changed_kinds
+            if selected_kinds not in selections:
+                selections[selected_kinds] = [event for event in events if event.kind in kinds]
+            for mailbox in self._by_kind[kinds]:
+                mailbox.put(selections[selected_kinds])
         if self._by_key:
             self._publish_by_key(events)
 
@@ -215,10 +226,10 @@ class Watchers:
 
     def replaced_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
         """Return the earlier states of an object that were overwritten after `version`."""
+        newer = list(takewhile(lambda item: item[0] > version, reversed(self._history)))
         return [
             event.old
-            for index, events in self._history
-            if index > version
+            for _, events in reversed(newer)
             for event in events
             if event.kind == table.kind and event.old is not None and event.old.id == object_id
         ]

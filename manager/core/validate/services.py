@@ -57,7 +57,7 @@ def _get_templated_fields(spec: ServiceSpec) -> object:
 
 def _check_mode(mode: ServiceMode) -> None:
     modes = (mode.Replicated, mode.Global, mode.ReplicatedJob, mode.GlobalJob)
-    if sum(option is not None for option in modes) > 1:
+    if sum(map(bool, modes)) > 1:
         raise InvalidArgument("must specify only one service mode")
     if mode.Replicated is not None:
         _check_count("replicas", mode.Replicated.Replicas)

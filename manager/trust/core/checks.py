@@ -24,7 +24,9 @@ _FIRST_ENFORCING_VERSION: Final = 2
 
 def get_policy(view: View | Transaction) -> TrustPolicy | None:
     """Return the swarm's policy, if it has one."""
-    return next((cluster.trust_policy for cluster in view.clusters), None)
+    for cluster in view.clusters.scan():
+        return cluster.trust_policy
+    return None
 
 
 def get_image(spec: ServiceSpec) -> str:
