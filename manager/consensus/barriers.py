@@ -68,6 +68,7 @@ class ReadBarriers:
             self._start_round(now_s)
         if waiter.done():
             return
+        timer: asyncio.TimerHandle
 
         def check(checks_left: int) -> None:
             nonlocal timer
