@@ -9,8 +9,10 @@ from api.types.tasks import TaskState
 from manager.cluster.manager_env import ManagerEnv
 from manager.cluster.rollout_metrics import build_rollout_gauges
 from manager.cluster.services.render import compute_service_status
+from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.store.query import View
+from manager.core.task_summaries import TaskSummaries
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.status import get_served_certificates
 from manager.ports.metrics import Gauge
@@ -18,6 +20,12 @@ from manager.secrets.metrics import build_secret_gauges
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 _LABELS = ("service",)
+_SERVICE_GAUGES = {
+    "skep_service_tasks_wanted": "Desired tasks of a service.",
+    "skep_service_tasks_running": "Tasks that run, on nodes that are not down.",
+    "skep_service_tasks_failed": "Failed tasks in the history.",
+    "skep_service_restarts": "Restarts since the service was last changed.",
+}
 
 
 async def render_metrics(env: ManagerEnv, view: View, monitor: RolloutMonitor | None) -> bytes:
@@ -43,24 +51,24 @@ def build_certificate_gauge(view: View) -> Gauge:
 
 def build_service_gauges(view: View) -> list[Gauge]:
     """Return each service's counts of desired, running, failed and restarted tasks."""
-    desired, running, failed, restarts = [], [], [], []
-    for service in view.services:
-        if service.is_removed:
-            continue
-        labels = (service.spec.Name,)
-        tasks = view.tasks.by(service=service.id)
-        status = compute_service_status(service, tasks, view.nodes)
-        desired.append((labels, float(status.DesiredTasks)))
-        running.append((labels, float(status.RunningTasks)))
-        failed.append((labels, float(sum(task.status.State in _FAILED_STATES for task in tasks))))
-        restarts.append((labels, float(_count_restarts(tasks))))
-    gauges = {
-        "skep_service_tasks_wanted": ("Desired tasks of a service.", desired),
-        "skep_service_tasks_running": ("Tasks that run, on nodes that are not down.", running),
-        "skep_service_tasks_failed": ("Failed tasks in the history.", failed),
-        "skep_service_restarts": ("Restarts since the service was last changed.", restarts),
-    }
-    return [Gauge(name, help_text, values, _LABELS) for name, (help_text, values) in gauges.items()]
+    summaries = TaskSummaries(view)
+    rows = [
+        ((service.spec.Name,), summaries.compute("gauges", service, _count_tasks))
+        for service in view.services
+        if not service.is_removed
+    ]
+    return [
+        Gauge(name, text, [(labels, float(counts[column])) for labels, counts in rows], _LABELS)
+        for column, (name, text) in enumerate(_SERVICE_GAUGES.items())
+    ]
+
+
+def _count_tasks(view: View, service: Service) -> tuple[int, int, int, int]:
+    """Return a service's values, in the order of `_SERVICE_GAUGES`."""
+    tasks = view.tasks.by(service=service.id)
+    status = compute_service_status(service, tasks, view.nodes)
+    failed_count = sum(task.status.State in _FAILED_STATES for task in tasks)
+    return status.DesiredTasks, status.RunningTasks, failed_count, _count_restarts(tasks)
 
 
 def _count_restarts(tasks: Iterable[Task]) -> int:

@@ -12,6 +12,7 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.query import View
+from manager.core.store.tables import TASKS
 from manager.core.store.transaction import Transaction
 
 
@@ -41,11 +42,14 @@ def _older_tasks(view: View | Transaction, service: Service) -> list[Task]:
     """Return one live task of each older spec."""
     if service.previous_spec is None and service.update_status is None:
         return []  # never updated
-    by_version = {
-        task.spec_version: task
-        for task in view.tasks.by(service=service.id)
-        if task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
-    }
+    memo = view.get_memo(TASKS, service.id) if isinstance(view, View) else {}
+    if "live_versions" not in memo:
+        memo["live_versions"] = {
+            task.spec_version: task
+            for task in view.tasks.by(service=service.id)
+            if task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
+        }
+    by_version: dict[int, Task] = memo["live_versions"]
     return [task for version, task in by_version.items() if version != service.spec_version]
 
 

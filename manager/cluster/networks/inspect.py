@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from ipaddress import ip_network
 from itertools import chain
@@ -32,6 +33,8 @@ from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.core.store.tables import NETWORKS
 
+_MAX_INLINE_ADDRESSES = 200  # about 5 ms; a network with more is described in a thread
+
 
 async def inspect_network(env: ClusterEnv, ref: str, *, is_verbose: bool) -> Network:
     """Return a network by id, name or id prefix; `is_verbose` adds its services and tasks.
@@ -40,6 +43,12 @@ async def inspect_network(env: ClusterEnv, ref: str, *, is_verbose: bool) -> Net
     """
     view = env.store.view()
     network = resolve(NETWORKS, view.networks, ref)
+    if view.tasks.count(network=network.id) + len(view.nodes) > _MAX_INLINE_ADDRESSES:
+        return await asyncio.to_thread(_describe, view, network, is_verbose=is_verbose)
+    return _describe(view, network, is_verbose=is_verbose)
+
+
+def _describe(view: View, network: StoredNetwork, *, is_verbose: bool) -> Network:
     tasks = [task for task in view.tasks.by(network=network.id) if _is_attached(task)]
     response = replace(
         to_api(network), Peers=_list_peers(view, tasks), Status=_compute_status(view, network)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from itertools import islice
 
 from api.filters import Filters
@@ -16,6 +17,7 @@ from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service as StoredService
 from manager.core.store.query import View
 from manager.core.store.tables import SERVICES
+from manager.core.task_summaries import TaskSummaries
 from process.time_slice import TimeSlice
 
 _TASKS_PER_STEP = 1000
@@ -42,17 +44,25 @@ async def list_services(
         )
 
     page = await select_rows(view, SERVICES, matches, request)
-    time_slice = TimeSlice()
-    statuses = {
-        service.id: await _count_tasks(view, service, time_slice)
-        for service in (page.items if with_status else ())
-    }
+    statuses = await _compute_statuses(view, page.items) if with_status else {}
 
     def render(service: StoredService) -> Service:
         rendered = to_api(service, view.networks, status=statuses.get(service.id))
         return env.redactor.hide(rendered, "service", get_owner(service))
 
     return page.render(render)
+
+
+async def _compute_statuses(
+    view: View, services: Iterable[StoredService]
+) -> dict[str, ServiceStatus]:
+    summaries, time_slice, statuses = TaskSummaries(view), TimeSlice(), {}
+    for service in services:
+        if (status := summaries.get("status", service)) is None:
+            status = await _count_tasks(view, service, time_slice)
+            summaries.put("status", service, status)
+        statuses[service.id] = status
+    return statuses
 
 
 async def _count_tasks(view: View, service: StoredService, time_slice: TimeSlice) -> ServiceStatus:

@@ -7,6 +7,7 @@ from operator import attrgetter
 from typing import Any, Generic, Protocol, TypeVar
 
 from manager.core.objects.meta import StoredObject
+from manager.core.store.memos import Memo
 from manager.core.store.state import StoreState
 from manager.core.store.tables import (
     ACCESS_SETTINGS,
@@ -128,7 +129,7 @@ class Rows(Generic[T]):
     def find_by_prefix(self, prefix: str) -> list[T]:
         """Return the objects whose ids start with `prefix`."""
         if len(prefix) < ID_BUCKET_CHARACTERS:
-            return [item for item in self if item.id.startswith(prefix)]
+            return sorted((item for item in self.scan() if item.id.startswith(prefix)), key=_by_id)
         bucket = self._source.ids("bucket", prefix[:ID_BUCKET_CHARACTERS])
         ids = sorted(object_id for object_id in bucket if object_id.startswith(prefix))
         return [item for object_id in ids if (item := self._source.get(object_id))]
@@ -218,6 +219,10 @@ class View:
     def list_keys(self, table: Table[T], index: str) -> list[str]:
         """Return the keys of an index that have objects, sorted."""
         return self._state.tables[table.kind].list_keys(index)
+
+    def get_memo(self, table: Table[T], group: str) -> Memo:
+        """Return a place for values computed from a table's group; it is emptied by any change."""
+        return self._state.tables[table.kind].get_memo(group)
 
     def rows(self, table: Table[T]) -> Rows[T]:
         """Return the objects of one table."""

@@ -13,9 +13,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from contextlib import AbstractContextManager, nullcontext
+from itertools import chain
 from typing import Final, Generic, TypeAlias
 from weakref import ref
 
+from manager.core.store.memos import GroupMemos, Memo
 from manager.core.store.overlay import Overlay
 from manager.core.store.storage import TableStorage
 from manager.core.store.tables import T, Table
@@ -53,11 +55,12 @@ class _UndoRecord(Generic[T]):
 class _History(Generic[T]):
     """The state that the versions of one storage share."""
 
-    __slots__ = ("lock", "storage", "uncompacted_count", "versions")
+    __slots__ = ("lock", "memos", "storage", "uncompacted_count", "versions")
 
     def __init__(self, storage: TableStorage[T], lock: Lock) -> None:
         self.storage = storage
         self.lock = lock
+        self.memos = GroupMemos()
         self.versions: list[ref[TableState[T]]] = []
         self.uncompacted_count = 0
 
@@ -65,9 +68,10 @@ class _History(Generic[T]):
 class TableState(Generic[T]):
     """One version of a table. No result of a read changes afterwards."""
 
-    __slots__ = ("__weakref__", "_history", "_objects", "_overlay", "_undo", "table")
+    __slots__ = ("__weakref__", "_history", "_number", "_objects", "_overlay", "_undo", "table")
 
-    def __init__(self, history: _History[T]) -> None:
+    def __init__(self, history: _History[T], number: int = 0) -> None:
+        self._number = number
         self.table: Table[T] = history.storage.table
         self._history = history
         self._objects = history.storage.objects
@@ -142,6 +146,11 @@ class TableState(Generic[T]):
             hidden = self._catch_up(self._overlay).objects.items()
             return len(stored) + sum((item is not None) - (id_ in stored) for id_, item in hidden)
 
+    def get_memo(self, group: str) -> Memo:
+        """Return the place for values that are computed from the objects of a group."""
+        with self._history.lock:
+            return self._history.memos.get(group, self._number)
+
     def commit(self, writes: Mapping[str, T | None]) -> TableState[T]:
         """Return the next version, with these objects written, or removed if they are None.
 
@@ -150,12 +159,14 @@ class TableState(Generic[T]):
         if self._overlay is not None:
             return create_table(self.table, self.all(), self._history.lock).commit(writes)
         history, undo, get = self._history, self._undo, self._objects.get
-        newest = TableState(history)
+        newest = TableState(history, self._number + 1)
         with history.lock:
             undo.changes = {id_: (get(id_), item) for id_, item in writes.items()}
             undo.next = newest._undo
             self._overlay = Overlay(self.table)
             history.storage.write(undo.changes)
+            items = filter(None, chain.from_iterable(undo.changes.values()))
+            history.memos.invalidate(map(self.table.group, items), newest._number)
             history.versions.append(ref(self))
             history.uncompacted_count += len(writes)
             if history.uncompacted_count >= COMPACT_AFTER_CHANGES:

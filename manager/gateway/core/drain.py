@@ -58,5 +58,9 @@ def _is_outage(view: View, service: Service) -> bool:
 
     In that case a stop delay would only prolong the downtime.
     """
-    states = {task.desired_state for task in view.tasks.by(service=service.id)}
-    return TaskState.READY in states and TaskState.RUNNING not in states
+    is_waiting = False
+    for task in map(view.tasks.require, view.tasks.list_ids(service=service.id)):
+        if task.desired_state is TaskState.RUNNING:
+            return False
+        is_waiting = is_waiting or task.desired_state is TaskState.READY
+    return is_waiting

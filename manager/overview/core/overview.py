@@ -16,6 +16,7 @@ from manager.access.core.sockets import check_socket
 from manager.access.core.state import get_access_policy
 from manager.access.oidc.core.findings import check_providers
 from manager.core.store.query import View
+from manager.core.task_summaries import TaskSummaries
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.identity.core.status import check_signing_keys
 from manager.overload.core.findings import check_evictions, check_overload
@@ -92,10 +93,11 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     yield from check_addresses(view)
     yield from check_stacks(view, now_ns)
     yield from check_trust(view, observed.registry_mirrors, now_ns)
+    summaries = TaskSummaries(view)
     for service in view.services.scan():
         if not service.is_removed:
-            yield from check_tasks(view, service, now_ns)
-            yield from check_credentials(view, service)
+            yield from check_tasks(view, summaries, service, now_ns)
+            yield from summaries.compute("credentials", service, check_credentials)
             yield from check_socket(view, service)
             yield from check_update(view, service, now_ns)
     yield from check_expiries(view, now_ns)

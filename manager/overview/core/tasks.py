@@ -22,6 +22,7 @@ from manager.core.orchestrator.slots import group_slot_histories, is_global, lis
 from manager.core.orchestrator.updater import is_updating
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_up
 from manager.core.store.query import View
+from manager.core.task_summaries import TaskSummaries
 from manager.drain.core.lifecycle import is_healthy
 from manager.overview.core.finding import FindingSubject
 
@@ -43,8 +44,17 @@ class _Cause(Struct, frozen=True):
     log_task_id: str = ""
 
 
-def check_tasks(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
+def check_tasks(
+    view: View, summaries: TaskSummaries, service: Service, now_ns: int
+) -> Iterator[Finding]:
     """Report a service that is below its replicas, or a job that fails, with the worst cause."""
+    if not summaries.get("is_complete", service):
+        yield from _check_slots(view, summaries, service, now_ns)
+
+
+def _check_slots(
+    view: View, summaries: TaskSummaries, service: Service, now_ns: int
+) -> Iterator[Finding]:
     node_ids = set(list_eligible_node_ids(view, service)) if is_global(service) else None
     slots = group_slot_histories(view, service, node_ids).values()
     unfilled = [tasks for tasks in slots if not any(_is_fine(view, t, now_ns) for t in tasks)]
@@ -53,6 +63,8 @@ def check_tasks(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
     if service.job is None:
         wanted = get_replicas(service.spec) if node_ids is None else len(node_ids)
     if running >= wanted:
+        if node_ids is None:  # a global service also depends on the nodes' labels
+            summaries.put("is_complete", service, value=True)
         return
     causes = [_find_cause(view, service, tasks, now_ns) for tasks in unfilled]
     starting = _Cause("starting", "starting", Level.PROGRESS)
@@ -77,7 +89,7 @@ def check_tasks(view: View, service: Service, now_ns: int) -> Iterator[Finding]:
     yield FindingSubject("service", name).report(cause.level, cause.reason, message, command)
 
 
-def check_credentials(view: View, service: Service) -> Iterator[Finding]:
+def check_credentials(view: View, service: Service) -> list[Finding]:
     """Report running tasks whose node cannot renew their leases or identity tokens."""
     errors = [
         task.status.Err
@@ -90,10 +102,10 @@ def check_credentials(view: View, service: Service) -> Iterator[Finding]:
         level = Level.WARNING
         message = f"the credentials of {len(errors)} of its tasks are at risk: {errors[0]}"
     else:
-        return
+        return []
     name = service.spec.Name
     command = f"docker service ps --no-trunc {name}"
-    yield FindingSubject("service", name).report(level, "credentials", message, command)
+    return [FindingSubject("service", name).report(level, "credentials", message, command)]
 
 
 def _is_fine(view: View, task: Task, now_ns: int) -> bool:

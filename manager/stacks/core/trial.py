@@ -159,7 +159,7 @@ class _Trial:
             is_unknown = node.status.State == NodeState.UNKNOWN
             ready = replace(node.status, State=NodeState.READY)
             self._scheduler.set_node(replace(node, status=ready) if is_unknown else node)
-        for task in tx.tasks:
+        for task in tx.tasks.scan():
             if task.status.State > TaskState.PENDING and task.desired_state <= TaskState.COMPLETE:
                 self._scheduler.set_task(task, tx.now_ns)
 
