@@ -10,6 +10,7 @@ from typing import Final
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from api.access.table import find_operation
+from api.http.hijack import get_connection
 from manager.overload.admission import AdmissionQueue
 from manager.overload.core.lanes import Lane, choose_lane
 from manager.overload.monitor import MAX_REQUESTS, LoadMonitor
@@ -78,6 +79,8 @@ class RequestPacer:
         """
         with ExitStack() as place:
             place.callback(queue.leave)
+            if (connection := get_connection(scope)) and connection.disconnected.is_set():
+                raise ConnectionResetError("the client has not waited for its turn")
 
             async def send_or_leave(message: Message) -> None:
                 timer = asyncio.get_running_loop().call_later(_SLOW_READER_S, place.close)

@@ -18,6 +18,7 @@ from fastapi import Request
 
 from api.http.app import Api
 from api.http.bodies import JsonResponse
+from api.http.hijack import get_connection
 from api.http.principals import get_principal
 from api.http.routing import Router
 from tests.api.served import Client, serve
@@ -88,3 +89,24 @@ async def test_slow_user_database_delays_no_other_client(client: Client, monkeyp
 
     assert (reply.json()[0]["uid"], was_waiting) == (0, True)
     assert (await waiting)[0]["groups"] == ["g54321", "g7"]
+
+
+async def test_peer_is_known_after_it_has_disconnected(tmp_path: Path) -> None:
+    """A request can outlast its connection in the queue of an overloaded manager."""
+    app, router = Api(), Router()
+    uid: asyncio.Future[object] = asyncio.get_running_loop().create_future()
+
+    @router.get("/version")
+    async def identify_late(request: Request) -> JsonResponse:
+        await get_connection(request.scope).disconnected.wait()
+        await asyncio.sleep(0)
+        uid.set_result(get_principal(request.scope).uid)
+        return JsonResponse({})
+
+    app.include_router(router)
+    async with serve(app, tmp_path / "api.sock") as client, asyncio.timeout(5):
+        _, writer = await asyncio.open_unix_connection(client.path)
+        writer.write(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n")
+        writer.close()
+
+        assert await uid == 0

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 from starlette.types import Message, Receive, Scope, Send
 
+from api.http.hijack import CONNECTION_EXTENSION
 from manager.overload.middleware import RequestLimit, RequestPacer
 from manager.overload.monitor import LoadMonitor
 from manager.ports.leadership import ApiRequest
@@ -75,3 +77,23 @@ async def test_clients_that_stop_reading_do_not_hold_up_other_lists(
     await until(lambda: len(blocked) == 20)
 
     await cancel(*lists)
+
+
+async def test_list_whose_client_has_left_the_queue_is_not_computed() -> None:
+    served: list[Scope] = []
+
+    async def route(scope: Scope, _receive: Receive, _send: Send) -> None:
+        served.append(scope)
+
+    load = LoadMonitor(FakeClock())
+    app = RequestLimit(RequestPacer(route, load), load)
+    connection = SimpleNamespace(disconnected=asyncio.Event())
+    connection.disconnected.set()
+    scope = {"method": "GET", "path": "/tasks", "state": {}}
+
+    for _ in range(5):  # more than the lane's places
+        with pytest.raises(ConnectionResetError):
+            await app({**scope, "extensions": {CONNECTION_EXTENSION: connection}}, None, None)
+    await app(scope, None, None)
+
+    assert served == [scope]
