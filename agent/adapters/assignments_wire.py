@@ -34,12 +34,13 @@ def assignments_from_wire(message: wire.AssignmentsMessage) -> AssignmentsMessag
 
     Errors:  Unsupported if the managers use a newer version.
     """
+    items = (
+        _decode_assignment(_KINDS[assignment.key.kind], assignment.value)
+        for assignment in message.set
+        if assignment.key.kind in _KINDS
+    )
     return AssignmentsMessage(
-        items=tuple(
-            _decode_assignment(_KINDS[assignment.key.kind], assignment.value)
-            for assignment in message.set
-            if assignment.key.kind in _KINDS
-        ),
+        items=(*items, *(_decode_msgpack(AssignedTask, task) for task in message.tasks)),
         removed=tuple(_key_from_wire(key) for key in message.removed if key.kind in _KINDS),
         is_complete=message.complete,
         more_follows=message.more_follows,
@@ -57,7 +58,11 @@ def _decode_assignment(kind: type[Assignment], value: wire.ApiValue) -> Assignme
             f"the managers send tasks in version {value.version}, but this node supports up to "
             f"{VERSION}: upgrade it"
         )
+    return _decode_msgpack(kind, value.msgpack)
+
+
+def _decode_msgpack(kind: type[Assignment], data: bytes) -> Assignment:
     try:
-        return msgspec.msgpack.decode(value.msgpack, type=kind)
+        return msgspec.msgpack.decode(data, type=kind)
     except msgspec.MsgspecError as error:
         raise Unsupported(f"cannot decode an assignment: {error}") from error

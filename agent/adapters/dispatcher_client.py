@@ -42,6 +42,7 @@ from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from api.types.tasks import TaskStatus
 from api.types.usage import UsageReport
+from api.wire_version import VERSION
 from pki.channels import CONNECT_TIMEOUT_S, Credentials, open_session_channel, open_upload_channel
 from pki.handshake_errors import diagnose_handshake
 from protos.connections import to_wire as connections_to_wire
@@ -166,7 +167,9 @@ class _GrpcDispatcher:
 
     async def assignments(self, session_id: str) -> AsyncIterator[AssignmentsMessage]:
         """Yield the node's assignments."""
-        call = self._stub.Assignments(wire.AssignmentsRequest(session_id=session_id))
+        call = self._stub.Assignments(
+            wire.AssignmentsRequest(session_id=session_id, version=VERSION)
+        )
         try:
             with translate_rpc_errors():
                 async for message in call:

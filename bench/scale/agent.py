@@ -27,7 +27,7 @@ from api.types.gateway import GatewayReport
 from api.types.nodes import EngineDescription, NodeDescription, Platform
 from api.types.resources import ResourceObject
 from api.types.tasks import ContainerStatus, TaskState, TaskStatus
-from api.wire_version import version_plugins
+from api.wire_version import VERSION, version_plugins
 from pki.certificates import MANAGER_NAME
 from pki.channels import SESSION_PING_INTERVAL_S, Credentials, open_session_channel
 from pki.ssl_context import load_credentials
@@ -35,9 +35,8 @@ from pki.tls_info import tls_info
 from process.clock import SystemClock
 from protos.errors import translate_rpc_errors
 from protos.skep.v1 import dispatcher_pb2 as wire
-from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
 from protos.skep.v1.overlay_pb2 import OverlayRequest
-from protos.skep.v1.overlay_pb2_grpc import OverlayStub
+from transport.any_stub import AnyStub
 from transport.channel import Channel
 
 _CONTAINER_START_S = 0.1
@@ -161,7 +160,7 @@ class SimulatedAgent:
         self._sampled_s = time.monotonic()  # a real agent takes its baseline now
         # During the session, the agent may open other channels to ask for the leader.
         self._channel = self._newest_channel
-        self._dispatcher = DispatcherStub(self._channel)
+        self._dispatcher = AnyStub(self._channel, "skep.v1.Dispatcher")
         loops = [
             self._watch_assignments(session_id),
             self._report_statuses(session_id),
@@ -186,7 +185,9 @@ class SimulatedAgent:
 
     async def _watch_assignments(self, session_id: str) -> None:
         counts = self._shared.counts
-        call = self._dispatcher.Assignments(wire.AssignmentsRequest(session_id=session_id))
+        call = self._dispatcher.Assignments(
+            wire.AssignmentsRequest(session_id=session_id, version=VERSION)
+        )
         try:
             async for message in call:
                 self._apply_assignments(message)
@@ -200,13 +201,12 @@ class SimulatedAgent:
         raise SessionClosed
 
     def _apply_assignments(self, message: wire.AssignmentsMessage) -> None:
-        for item in message.set:
-            if item.key.kind == wire.ASSIGNMENT_KIND_TASK:
-                task = _task_decoder.decode(item.value.msgpack)
-                if task.DesiredState > TaskState.COMPLETE:
-                    self._unreported[task.ID] = False
-                elif task.DesiredState >= TaskState.RUNNING and task.ID not in self._running:
-                    self._unreported[task.ID] = True
+        running, complete = TaskState.RUNNING, TaskState.COMPLETE
+        for task in map(_task_decoder.decode, message.tasks):
+            if task.DesiredState > complete:
+                self._unreported[task.ID] = False
+            elif task.DesiredState >= running and task.ID not in self._running:
+                self._unreported[task.ID] = True
         if self._unreported:
             self._has_unreported.set()
 
@@ -252,7 +252,7 @@ class SimulatedAgent:
 
     async def _watch_overlays(self, client: DispatcherClient, session_id: str) -> None:
         request = OverlayRequest(session_id=session_id, takes_targets=True)
-        call = OverlayStub(self._channel).Watch(request)
+        call = AnyStub(self._channel, "skep.v1.Overlay").Watch(request)
         is_first = True
         try:
             async for message in call:

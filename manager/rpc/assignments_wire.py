@@ -33,8 +33,14 @@ _KINDS = {
 }
 
 
-def change_to_wire(change: AssignmentChange, *, is_complete: bool) -> Iterator[AssignmentsMessage]:
-    """Encode a change as one or more messages of about `_MESSAGE_LIMIT_BYTES` each."""
+def change_to_wire(
+    node_version: int, update: tuple[AssignmentChange, bool]
+) -> Iterator[AssignmentsMessage]:
+    """Encode (change, is_complete) as one or more messages of about `_MESSAGE_LIMIT_BYTES` each.
+
+    node_version:  the version in the node's request; 0 before release 0.3.0.
+    """
+    change, is_complete = update
     message, size_bytes = AssignmentsMessage(complete=is_complete), 0
     for item in change.items:
         if size_bytes > _MESSAGE_LIMIT_BYTES:
@@ -42,12 +48,15 @@ def change_to_wire(change: AssignmentChange, *, is_complete: bool) -> Iterator[A
             yield message
             message, size_bytes = AssignmentsMessage(complete=is_complete), 0
         data = _ENCODER.encode(item)
+        size_bytes += len(data)
+        if node_version >= VERSION and type(item) is AssignedTask:
+            message.tasks.append(data)
+            continue
         assignment = message.set.add()
         assignment.key.kind = _KINDS[type(item)]
         assignment.key.id = item.ID
         assignment.value.version = required_version(item)
         assignment.value.msgpack = data
-        size_bytes += len(data)
     for kind, object_id in change.removed:
         message.removed.add(kind=_KINDS[kind], id=object_id)
     yield message

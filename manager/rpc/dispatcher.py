@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import TypeVar
 
 import msgspec
@@ -24,7 +25,6 @@ from manager.rpc.auth import caller
 from protos.connections import from_wire as connections_from_wire
 from protos.skep.v1.dispatcher_pb2 import (
     ApiValue,
-    AssignmentsMessage,
     AssignmentsRequest,
     HeartbeatRequest,
     HeartbeatResponse,
@@ -115,7 +115,7 @@ class DispatcherService:
         Errors:  NoSession, NotLeader.
         """
         changes = self._require_dispatch().assignments(caller().node_id, request.session_id)
-        return FeedResponse(changes, _assignments_to_wire)
+        return FeedResponse(changes, partial(change_to_wire, request.version))
 
     async def UpdateTaskStatus(
         self, request: UpdateTaskStatusRequest, context: ServerCall
@@ -149,11 +149,6 @@ class DispatcherService:
         if leader is None:
             raise NoLeader
         return _manager_to_wire(leader)
-
-
-def _assignments_to_wire(update: tuple[AssignmentChange, bool]) -> Iterator[AssignmentsMessage]:
-    change, is_complete = update
-    return change_to_wire(change, is_complete=is_complete)
 
 
 def _session_to_wire(info: SessionInfo) -> Iterator[SessionMessage]:

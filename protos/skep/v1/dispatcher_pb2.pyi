@@ -181,22 +181,26 @@ class PauseResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class AssignmentsRequest(_message.Message):
-    __slots__ = ("session_id",)
+    __slots__ = ("session_id", "version")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
     session_id: str
-    def __init__(self, session_id: _Optional[str] = ...) -> None: ...
+    version: int
+    def __init__(self, session_id: _Optional[str] = ..., version: _Optional[int] = ...) -> None: ...
 
 class AssignmentsMessage(_message.Message):
-    __slots__ = ("complete", "more_follows", "set", "removed")
+    __slots__ = ("complete", "more_follows", "set", "removed", "tasks")
     COMPLETE_FIELD_NUMBER: _ClassVar[int]
     MORE_FOLLOWS_FIELD_NUMBER: _ClassVar[int]
     SET_FIELD_NUMBER: _ClassVar[int]
     REMOVED_FIELD_NUMBER: _ClassVar[int]
+    TASKS_FIELD_NUMBER: _ClassVar[int]
     complete: bool
     more_follows: bool
     set: _containers.RepeatedCompositeFieldContainer[Assignment]
     removed: _containers.RepeatedCompositeFieldContainer[AssignmentKey]
-    def __init__(self, complete: _Optional[bool] = ..., more_follows: _Optional[bool] = ..., set: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., removed: _Optional[_Iterable[_Union[AssignmentKey, _Mapping]]] = ...) -> None: ...
+    tasks: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, complete: _Optional[bool] = ..., more_follows: _Optional[bool] = ..., set: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., removed: _Optional[_Iterable[_Union[AssignmentKey, _Mapping]]] = ..., tasks: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class AssignmentKey(_message.Message):
     __slots__ = ("kind", "id")
