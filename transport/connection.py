@@ -74,6 +74,11 @@ class Connection(ABC, Generic[CallT]):
     def get_ping_timeout_s(self) -> float:
         """Return how long the peer has to answer a ping."""
 
+    def may_stay_silent(self, silence_s: float) -> bool:
+        """Return whether to omit a ping that is due."""
+        del silence_s
+        return False
+
     @abstractmethod
     def on_received(self) -> None:
         """React to the frames of one turn of the event loop."""
@@ -194,7 +199,9 @@ class Connection(ABC, Generic[CallT]):
         now_s = time.monotonic()
         if self._ping_sent_s is None:
             delay_s = self._last_read_s + self.get_ping_interval_s() - now_s
-            if delay_s <= 0:
+            if delay_s <= 0 and self.may_stay_silent(now_s - self._last_read_s):
+                delay_s = self.get_ping_interval_s()
+            elif delay_s <= 0:
                 self.http2.ping()
                 self.flush()
                 self._ping_sent_s = time.monotonic()

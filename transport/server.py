@@ -47,6 +47,7 @@ log = structlog.get_logger(__name__)
 _PING_INTERVAL_S: Final = 1.0
 _PING_TIMEOUT_S: Final = 1.2
 _MAX_PINGS_PER_S: Final = 200
+_IDLE_PING_S: Final = 90.0
 _CLEAN_UP_TIMEOUT_S: Final = 2.0
 
 T = TypeVar("T")
@@ -157,6 +158,10 @@ class ServerConnection(Connection["ServerCall"]):
     def get_ping_timeout_s(self) -> float:
         """Return the server's timeout."""
         return _PING_TIMEOUT_S
+
+    def may_stay_silent(self, silence_s: float) -> bool:
+        """Omit most pings between calls: a follower may hold such a connection of every node."""
+        return self.http2.has_settings and not self.http2.streams and silence_s < _IDLE_PING_S
 
     def on_received(self) -> None:
         """Do nothing: each call reacts to its own frames."""

@@ -27,6 +27,7 @@ from agent.ports.dispatcher import (
     SessionRequest,
 )
 from agent.ports.random_source import RandomSource
+from agent.swarm.standby import StandbyConnection
 from api.errors import Forbidden, NotFound, Overloaded, SkepError, Unauthenticated
 from process.backoff import Backoff
 from process.clock import Clock
@@ -50,6 +51,10 @@ _DESCRIPTION_CHECK_INTERVAL_S = 20.0
 # A manager that accepts no connection fails much sooner, by the channel's own timeout.
 _REGISTRATION_TIMEOUT_S = 60.0
 _BUSY_REGISTRATION_S = 4.0  # the time to connect to a busy leader, and to pass its queue
+_FAILURES_PER_DETOUR = 4
+# All nodes return to a new leader within about this many reconnect windows.
+_RETURN_WINDOWS = 3
+_STANDBY_CHECK_INTERVAL_S = 300.0
 _PAUSE_TIMEOUT_S = 1.0
 
 _Messages = AsyncIterator[SessionMessage | LeaderRedirect]
@@ -120,6 +125,7 @@ class ManagerSession:
         self._has_lost_session = False
         self._dispatcher: DispatcherClient | None = None
         self._may_have_changed = asyncio.Event()
+        self._standby = StandbyConnection(self._open_client)
 
     def check_description(self) -> None:
         """Register again now if the node's description has changed, and not at the next check."""
@@ -136,21 +142,32 @@ class ManagerSession:
 
     async def run(self) -> None:
         """Maintain the session, reconnecting with back-off, until cancelled."""
+        try:
+            await self._follow_leader()
+        finally:
+            await self._standby.close()
+
+    async def _follow_leader(self) -> None:
         leader_address = ""
         redirects = 0
         tried: list[str] = []
         while True:
-            address = leader_address or self._choose_manager(tried)
-            leader_address = ""
+            address = leader_address or self.peers.choose(self._env.random(), tried)
+            is_presumed_leader, leader_address = bool(leader_address), ""
             if address is None:
                 await self._back_off()
                 continue
             # Remember all managers but one, so that a dead one is never tried twice in a row.
             tried = [*tried, address][-max(len(self.peers.entries) - 1, 1) :]
+            started_s = self._env.clock.now_s()
             try:
                 redirect = await self._connect(address)
             except SkepError as error:
                 self._record_failure(address, error)
+                if self._has_lost_session:
+                    leader_address = self._successor_address
+                elif is_presumed_leader and self._may_be_crowded(started_s):
+                    leader_address = address
                 await self._back_off()
                 continue
             if redirect is None:
@@ -164,10 +181,18 @@ class ManagerSession:
                 self._failures += 1
                 await self._back_off()
 
-    def _choose_manager(self, tried: Sequence[str]) -> str | None:
-        """Return the likely next leader once after a session, and otherwise a random manager."""
-        successor_address, self._successor_address = self._successor_address, ""
-        return successor_address or self.peers.choose(self._env.random(), tried)
+    def _may_be_crowded(self, started_s: float) -> bool:
+        """Return whether a failed attempt probably timed out behind a large cluster's other nodes.
+
+        Asking a follower would cost a handshake, and lead to the same leader. Some attempts still
+        do so, in case the leader's host is dead.
+        """
+        has_timed_out = self._env.clock.now_s() - started_s >= _BUSY_REGISTRATION_S
+        is_turn_of_follower = self._failures % _FAILURES_PER_DETOUR == 0
+        return has_timed_out and self._reconnect_window_s > 0 and not is_turn_of_follower
+
+    def _open_client(self, address: str, credentials: Credentials) -> DispatcherClient:
+        return self._env.dispatchers.connect(self._env.dial_address(address), credentials)
 
     async def _connect(self, address: str) -> LeaderRedirect | None:
         """Run a session with this manager until it ends.
@@ -177,7 +202,7 @@ class ManagerSession:
         Errors:  SkepError if the session failed.
         """
         credentials = self._env.credentials()
-        dispatcher = self._env.dispatchers.connect(self._env.dial_address(address), credentials)
+        dispatcher = self._standby.take(address, credentials)
         try:
             return await self._run_session(dispatcher, address, credentials)
         finally:
@@ -205,6 +230,7 @@ class ManagerSession:
                 self._wait_for_new_description(request),
                 self._wait_for_reloaded_description(request),
                 self._env.credentials_changed(credentials),
+                self._keep_standby(credentials),
                 *self._env.session_loops(dispatcher, first_message.session_id),
             )
         finally:
@@ -279,22 +305,36 @@ class ManagerSession:
             await self._env.clock.sleep(delay_s + spread_s)
             others = [other for other in self.peers.addresses if other != address]
             if others:
-                leader = await self._ask_for_leader(others[int(self._env.random() * len(others))])
+                other = others[int(self._env.random() * len(others))]
+                client = self._open_client(other, self._env.credentials())
+                try:
+                    leader = await self._ask_for_leader(client, other)
+                finally:
+                    await client.close()
                 if leader is not None and leader.address not in {"", address}:
                     return leader
 
-    async def _ask_for_leader(self, address: str) -> LeaderRedirect | None:
+    async def _keep_standby(self, credentials: Credentials) -> Never:
+        """Connect to the likely next leader of a large cluster, once the other nodes are back."""
+        delay_s = _RETURN_WINDOWS * self._reconnect_window_s or _STANDBY_CHECK_INTERVAL_S
+        while True:
+            await self._env.clock.sleep(delay_s * (1 + self._env.random()))
+            address, delay_s = self._successor_address, _STANDBY_CHECK_INTERVAL_S
+            if address and self._reconnect_window_s:
+                client = await self._standby.open(address, credentials)
+                if await self._ask_for_leader(client, address) is not None:
+                    continue
+            await self._standby.close()  # or gRPC would keep dialling a dead manager
+
+    async def _ask_for_leader(
+        self, client: DispatcherClient, address: str
+    ) -> LeaderRedirect | None:
         """Return the leader that the manager at this address knows of; None without a response."""
         request = replace(await self._env.build_request(self._session_id), is_probe=True)
-        dispatcher = self._env.dispatchers.connect(
-            self._env.dial_address(address), self._env.credentials()
-        )
         try:
-            message = await _read_first(dispatcher.session(request), _LEADER_CHECK_TIMEOUT_S)
+            message = await _read_first(client.session(request), _LEADER_CHECK_TIMEOUT_S)
         except SkepError:
             return None
-        finally:
-            await dispatcher.close()
         # A leader of an older release knows no probes, and answers with a session.
         return message if isinstance(message, LeaderRedirect) else LeaderRedirect("", address)
 

@@ -14,7 +14,7 @@ import time
 from collections.abc import Coroutine
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 
@@ -121,12 +121,11 @@ class SimulatedAgent:
         await ManagerSession(env, self._peers).run()
 
     def _open_channel(self, address: str, credentials: Credentials) -> Any:
-        self._newest_channel: Any = (
+        return (
             open_session_channel(address, credentials)
             if self._shared.uses_grpcio
             else Channel(address, self._tls_context, MANAGER_NAME, SESSION_PING_INTERVAL_S)
         )
-        return self._newest_channel
 
     async def _build_request(self, previous_session_id: str) -> SessionRequest:
         # Agents connect as fast as this process can follow. All at once, they would time out
@@ -158,8 +157,8 @@ class SimulatedAgent:
         self, client: DispatcherClient, session_id: str
     ) -> list[Coroutine[Any, Any, None]]:
         self._sampled_s = time.monotonic()  # a real agent takes its baseline now
-        # During the session, the agent may open other channels to ask for the leader.
-        self._channel = self._newest_channel
+        # The simulation decodes less than the real client does, so it needs that client's channel.
+        self._channel = cast("Any", client)._channel  # noqa: SLF001
         self._dispatcher = AnyStub(self._channel, "skep.v1.Dispatcher")
         loops = [
             self._watch_assignments(session_id),

@@ -12,6 +12,7 @@ import structlog
 from api.errors import NotFound, SkepError
 from api.ids import new_object_id
 from api.types.usage import UsageReport
+from api.wire_version import supported_version
 from manager.access.core.state import get_access_policy
 from manager.core.dispatcher.node_status import (
     Registration,
@@ -52,6 +53,8 @@ log = structlog.get_logger(__name__)
 _RETURN_TIMEOUT_S = MAX_RETRY_AFTER_S + 5.0
 # After a registration this slow, an agent of release 0.2 may give up before it has the response.
 _SLOW_REGISTRATION_S = 2.0
+# Agents from 0.3.0 on wait a minute. Waiting is free, whereas a refusal may leave the leader idle.
+_PATIENT_WAIT_S = 30.0
 _NS_PER_S = 1_000_000_000
 
 
@@ -138,9 +141,13 @@ class AgentSessions:
         self._store.view().nodes.require(node_id)
         self._table.excuse(node_id, math.inf)
         started_s, may_have_left = self._clock.now_s(), True
+        is_patient = supported_version(registration.description) > 1
         try:
-            async with self.load.registrations:
+            await self.load.registrations.enter(_PATIENT_WAIT_S if is_patient else None)
+            try:
                 session_id = await self.register(node_id, registration)
+            finally:
+                self.load.registrations.leave()
             may_have_left = self._clock.now_s() - started_s >= _SLOW_REGISTRATION_S
             return session_id
         finally:

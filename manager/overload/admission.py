@@ -64,12 +64,15 @@ class AdmissionQueue:
             self._start_slice()
         return not self._time_slice.is_over()
 
-    async def enter(self) -> None:
-        """Wait for the caller's turn. The caller must `leave` afterwards. Errors: Overloaded."""
+    async def enter(self, max_wait_s: float | None = None) -> None:
+        """Wait for the caller's turn. The caller must `leave` afterwards. Errors: Overloaded.
+
+        max_wait_s:  replaces the queue's limit for this caller.
+        """
         if self.is_open() and not self._slots.locked():
             await self._slots.acquire()
         else:
-            await self._wait_in_queue()
+            await self._wait_in_queue(max_wait_s or self._limits.max_wait_s)
 
     def leave(self) -> None:
         """Make room for the next caller."""
@@ -81,13 +84,13 @@ class AdmissionQueue:
     async def __aexit__(self, *_: object) -> None:
         self.leave()
 
-    async def _wait_in_queue(self) -> None:
+    async def _wait_in_queue(self, max_wait_s: float) -> None:
         if self.waiting_count >= self._limits.max_waiting:
             raise self.refuse()
         ticket = object()
         self._arrivals_s[ticket] = arrived_s = self._clock.now_s()
         try:
-            async with asyncio.timeout(self._limits.max_wait_s):
+            async with asyncio.timeout(max_wait_s):
                 await self._acquire_in_slice()
         except TimeoutError:
             raise self.refuse() from None

@@ -22,7 +22,7 @@ MAX_REQUESTS: Final = 1000
 # an agent of release 0.2 waits 5 s for a session and 10 s for the response to a report.
 _REQUEST_LIMITS: Final = QueueLimits(max_active=64, max_waiting=MAX_REQUESTS, max_wait_s=15)
 _LIST_LIMITS: Final = replace(_REQUEST_LIMITS, max_active=4)
-_REGISTRATION_LIMITS: Final = QueueLimits(max_active=64, max_waiting=1000, max_wait_s=3)
+_REGISTRATION_LIMITS: Final = QueueLimits(max_active=256, max_waiting=10_000, max_wait_s=3)
 _REPORT_LIMITS: Final = QueueLimits(max_active=256, max_waiting=10_000, max_wait_s=8)
 _SAMPLE_INTERVAL_S: Final = 0.5
 

@@ -266,6 +266,61 @@ async def test_likely_next_leader_is_tried_first_and_once(harness: SessionHarnes
     assert harness.dispatchers.tried == [ONE, "10.0.0.3:2377", TWO]
 
 
+async def _register_in_large_cluster(harness: SessionHarness) -> None:
+    message = session_message("s1", managers=BOTH)
+    await harness.registered(message=replace(message, reconnect_window_s=1, successor_address=TWO))
+
+
+async def test_node_of_a_large_cluster_registers_on_its_standby_connection(
+    harness: SessionHarness,
+) -> None:
+    await _register_in_large_cluster(harness)
+    harness.managers[TWO].messages.put_nowait(LeaderRedirect("m1", ONE))
+    await _advance(harness, 3)
+    harness.managers[ONE].messages.put_nowait(None)
+
+    await _advance(harness, 1)
+
+    assert [request.is_probe for request in harness.managers[TWO].registrations] == [True, False]
+    assert harness.dispatchers.tried == [ONE, TWO]
+
+
+async def test_failed_standby_connection_is_not_used(harness: SessionHarness) -> None:
+    await _register_in_large_cluster(harness)
+    harness.managers[TWO].messages.put_nowait(None)
+    await _advance(harness, 3)
+    harness.managers[ONE].messages.put_nowait(None)
+
+    await _advance(harness, 1)
+
+    assert harness.dispatchers.tried == [ONE, TWO, TWO]
+
+
+async def test_node_of_a_small_cluster_has_no_standby_connection(harness: SessionHarness) -> None:
+    await harness.registered(
+        message=replace(session_message("s1", managers=BOTH), successor_address=TWO)
+    )
+
+    await _advance(harness, 1000)
+
+    assert harness.dispatchers.tried == [ONE]
+
+
+async def test_crowded_leader_is_tried_three_times_before_another_manager(
+    harness: SessionHarness,
+) -> None:
+    await _register_in_large_cluster(harness)
+    harness.managers[ONE].messages.put_nowait(None)
+
+    for _ in range(3):
+        await _advance(harness, 1)
+        await _advance(harness, 5)
+        harness.managers[TWO].messages.put_nowait(None)
+    await _advance(harness, 1)
+
+    assert harness.dispatchers.tried == [ONE, TWO, TWO, TWO, ONE]
+
+
 async def test_session_with_a_slow_leader_is_kept(harness: SessionHarness) -> None:
     await harness.registered()
     harness.managers[ONE].answers_heartbeats = False

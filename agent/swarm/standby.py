@@ -1,0 +1,44 @@
+"""An idle connection to the manager that is likely to lead next.
+
+TLS handshakes are the largest cost of a large cluster's failover. With this connection, each node
+has made its handshake beforehand, at a follower that had time for it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from agent.ports.dispatcher import DispatcherClient
+
+if TYPE_CHECKING:
+    from pki.channels import Credentials
+
+
+class StandbyConnection:
+    """Holds at most one client. `connect` returns a new client for a manager's address."""
+
+    def __init__(self, connect: Callable[[str, Credentials], DispatcherClient]) -> None:
+        self._connect = connect
+        self._client: DispatcherClient | None = None
+        self._target: tuple[str, Credentials] | None = None
+
+    async def open(self, address: str, credentials: Credentials) -> DispatcherClient:
+        """Return the held client of this manager, after replacing any other."""
+        if self._client is None or self._target != (address, credentials):
+            await self.close()
+            self._client, self._target = self._connect(address, credentials), (address, credentials)
+        return self._client
+
+    def take(self, address: str, credentials: Credentials) -> DispatcherClient:
+        """Return a client that the caller must close: the held one if it fits, or a new one."""
+        if self._client is None or self._target != (address, credentials):
+            return self._connect(address, credentials)
+        client, self._client = self._client, None
+        return client
+
+    async def close(self) -> None:
+        """Close the held client, if there is one."""
+        client, self._client = self._client, None
+        if client is not None:
+            await client.close()
