@@ -66,7 +66,8 @@ def main() -> int:
         )
 
     try:
-        uvloop.run(run(parse_init_config(sys.stdin.buffer.read() if options.init else b"")))
+        has_input = options.init or options.wait_for_stdin
+        uvloop.run(run(parse_init_config(sys.stdin.buffer.read() if has_input else b"")))
     except Exception as error:
         cause = unwrap_group(error)
         if not isinstance(cause, SkepError):

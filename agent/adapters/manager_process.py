@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from asyncio.subprocess import DEVNULL, PIPE, Process
+from asyncio.subprocess import PIPE, Process
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -53,8 +53,9 @@ class SubprocessLauncher:
         audit_dir: Path | None = None,
     ) -> None:
         self._has_auto_unlock = auto_unlock is not None
-        self._early: dict[ManagerArguments, ManagerProcess] = {}
+        self._early: dict[ManagerArguments, _ManagerSubprocess] = {}
         self._common_flags = (
+            "--wait-for-stdin",
             *("--socket", str(socket)),
             *("--log-level", log_level),
             *("--log-format", log_format),
@@ -64,8 +65,8 @@ class SubprocessLauncher:
 
     @asynccontextmanager
     async def launch_early(self, arguments: ManagerArguments) -> AsyncIterator[None]:
-        """Start a manager for a call of `launch` within the block; stop it if there is none."""
-        self._early[arguments] = await self.launch(arguments)
+        """Let a manager load its code for a call of `launch` within the block, or else stop it."""
+        self._early[arguments] = await self._spawn(arguments)
         try:
             yield
         finally:
@@ -73,25 +74,24 @@ class SubprocessLauncher:
                 await unclaimed.stop()
 
     async def launch(self, arguments: ManagerArguments) -> ManagerProcess:
-        """Start a manager, unless `launch_early` has done so with the same arguments."""
-        if early := self._early.pop(arguments, None):
-            return early
+        """Start a manager, in the process of `launch_early` if that had the same arguments."""
+        manager = self._early.pop(arguments, None) or await self._spawn(arguments)
+        await manager.start(arguments.init)
+        return manager
+
+    async def _spawn(self, arguments: ManagerArguments) -> _ManagerSubprocess:
         try:
             process = await asyncio.create_subprocess_exec(
                 *("setpriv", "--pdeathsig", "SIGTERM", "--"),
                 *build_command("manager", _build_flags(arguments)),
                 *self._common_flags,
-                stdin=PIPE if arguments.init else DEVNULL,
+                stdin=PIPE,
                 stdout=PIPE,
                 start_new_session=True,
                 limit=_LINE_LIMIT_BYTES,
             )
         except OSError as error:
             raise ManagerFailed(f"cannot start the manager: {error.strerror}") from error
-        if process.stdin is not None:
-            with suppress(ConnectionError):
-                await send(process.stdin, arguments.init)
-            process.stdin.close()
         return _ManagerSubprocess(process, has_auto_unlock=self._has_auto_unlock)
 
 
@@ -113,6 +113,13 @@ class _ManagerSubprocess:
         self._process = process
         self._has_auto_unlock = has_auto_unlock
         self._exit_reason = ""
+
+    async def start(self, init: bytes) -> None:
+        """Send the manager its input; it touches neither files nor sockets before that ends."""
+        assert self._process.stdin is not None
+        with suppress(ConnectionError):
+            await send(self._process.stdin, init)
+        self._process.stdin.close()
 
     async def wait_ready(self) -> ManagerReady:
         """Wait until the manager accepts requests."""

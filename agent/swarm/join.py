@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 
 from agent.core.addresses import choose_addresses, parse_remote_address
-from agent.core.node_state import PendingJoin, initial_state
+from agent.core.node_state import PendingJoin, SavedNodeState, initial_state
+from agent.ports.manager_process import ManagerArguments
 from agent.swarm.bootstrap import JoinSwarm
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import discard_node
@@ -44,18 +45,30 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
             ),
         )
         await env.file.save(state)
-        node = await env.new_node(state)
-        env.membership.error = ""
-        env.membership.node = node
-        node.start(JoinSwarm())
-        try:
-            async with asyncio.timeout(env.join_timeout_s):
-                await node.wait_ready()
-        except TimeoutError as error:
-            raise JoinTimedOut(node.not_ready_reason) from error
-        except BaseException:
-            await discard_node(env, node)
-            raise
+        arguments = ManagerArguments(
+            state_dir=env.file.directory,
+            listen=state.listen,
+            advertise=state.advertise,
+            join=remotes,
+        )
+        # Only the certificate tells the role. A manager loads its code meanwhile, just in case.
+        async with env.launch_early(arguments):
+            await _start_node(env, state)
+
+
+async def _start_node(env: SwarmEnv, state: SavedNodeState) -> None:
+    node = await env.new_node(state)
+    env.membership.error = ""
+    env.membership.node = node
+    node.start(JoinSwarm())
+    try:
+        async with asyncio.timeout(env.join_timeout_s):
+            await node.wait_ready()
+    except TimeoutError as error:
+        raise JoinTimedOut(node.not_ready_reason) from error
+    except BaseException:
+        await discard_node(env, node)
+        raise
 
 
 def _validate(request: SwarmJoinRequest) -> None:

@@ -40,6 +40,7 @@ class ManagerOptions:
     init: bool = False
     join: tuple[str, ...] = ()
     force_new_cluster: bool = False
+    wait_for_stdin: bool = False
     log_level: str = "info"
     log_format: str = "text"
     peers: tuple[str, ...] = ()
@@ -124,6 +125,8 @@ def parse_options(arguments: Sequence[str]) -> ManagerOptions:
         "order on each. A manager restarts from its state, or else joins with the token; without a "
         "token, the first one creates the cluster",
     )
+    # For the daemon, which starts the process before it knows that it needs a manager.
+    parser.add_argument("--wait-for-stdin", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument(
         "--auto-unlock",
         type=_parse_auto_unlock,
