@@ -13,7 +13,6 @@ from api.access.control import AccessControl
 from api.addresses import local_address
 from api.audit.recorder import DIRECTORY_NAME
 from api.http.app import LazyRoutes
-from manager.access.rpc import AccessService
 from manager.access.source import ManagerAccess
 from manager.adapters.backup_file import AesGcmBackupCodec
 from manager.adapters.external_issuer import CfsslIssuer
@@ -24,7 +23,6 @@ from manager.adapters.issuer import LocalIssuer
 from manager.adapters.keys import Keys
 from manager.adapters.lazy_id_token_verifier import LazyIdTokenVerifier
 from manager.adapters.lazy_image_verifier import LazyImageVerifier
-from manager.adapters.leader_ca import GrpcLeaderCA
 from manager.adapters.leader_logs import LeaderLogs
 from manager.adapters.manager_client import ManagerClient
 from manager.adapters.membership_client import MembershipClient
@@ -36,7 +34,6 @@ from manager.consensus.consensus import Consensus
 from manager.core.store.entry import EntryLimits
 from manager.events.env import EventsEnv
 from manager.gateway.acme_session import connect_acme
-from manager.identity.rpc import IdentityService
 from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
@@ -45,14 +42,7 @@ from manager.overload.monitor import LoadMonitor
 from manager.ports.issuer import Issuer
 from manager.routes import cluster, networks, nodes, services, swarm, tasks
 from manager.routes.app import ManagerHttpApi
-from manager.routes.local_call import serve_forwarded
-from manager.rpc.ca import CAService
-from manager.rpc.control import ManagerControlService
-from manager.rpc.dispatcher import DispatcherService
-from manager.rpc.logs import LogsService
-from manager.rpc.membership import MembershipService
-from manager.rpc.overlay import OverlayRpcService
-from manager.rpc.raft import RaftService
+from manager.rpc_wiring import create_grpc_services
 from manager.server.metrics import collect_gauges
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
@@ -62,7 +52,7 @@ from manager.startup.options import InitConfig, ManagerOptions
 from manager.startup.state_directory import StateDirectory
 from manager.store.replicated_store import ReplicatedStore
 from manager.tunnel.forwarder import TunnelForwarder
-from manager.tunnel.rpc import TunnelService, order_dial
+from manager.tunnel.rpc import order_dial
 from manager.tunnel.tunnels import Tunnels
 from pki.channels import Credentials
 from process.bursts import BurstCoalescer
@@ -306,7 +296,7 @@ def _wire(
         open_channel=open_channel,
         app=app,
         enforcer=access.enforcer,
-        grpc_services=_create_grpc_services(
+        grpc_services=create_grpc_services(
             cluster_env, store, consensus, status, leader, tls, app, tunnels, clock
         ),
         start_term=leader.start_term,
@@ -362,47 +352,3 @@ def _create_app(
         app.include_router(routes.router)
     app.include_lazily(LAZY_ROUTES)
     return app
-
-
-def _create_grpc_services(
-    env: ClusterEnv,
-    store: ReplicatedStore,
-    consensus: Consensus,
-    status: RaftStatusView,
-    leader: CurrentLeaderServices,
-    tls: TlsState,
-    app: ManagerHttpApi,
-    tunnels: Tunnels,
-    clock: Clock,
-) -> dict[str, object]:
-    return {
-        "skep.v1.Raft": RaftService(consensus.inbound),
-        "skep.v1.Membership": MembershipService(
-            consensus.membership, lambda: env.store.view().schema
-        ),
-        "skep.v1.Control": ManagerControlService(
-            partial(serve_forwarded, app), status.local_status
-        ),
-        "skep.v1.Dispatcher": DispatcherService(
-            leader.create_getter(lambda term: term.sessions),
-            leader.create_getter(lambda term: term.dispatch),
-            status.leader,
-        ),
-        "skep.v1.Overlay": OverlayRpcService(
-            leader.create_getter(lambda term: term.overlays),
-            leader.create_getter(lambda term: term.network_keys),
-            leader.create_getter(lambda term: term.monitor.reports),
-            store,
-            clock,
-        ),
-        "skep.v1.Tunnel": TunnelService(
-            tunnels, leader.create_getter(lambda term: term.node_broker)
-        ),
-        "skep.v1.CA": CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
-        "skep.v1.Access": AccessService(leader.create_getter(lambda term: term.access_feed)),
-        "skep.v1.Identity": IdentityService(store, consensus.read_barrier),
-        "skep.v1.Logs": LogsService(
-            leader.create_getter(lambda term: term.log_broker),
-            leader.create_getter(lambda term: term.node_broker),
-        ),
-    }

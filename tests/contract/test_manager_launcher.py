@@ -13,8 +13,8 @@ from agent.adapters.manager_process import SubprocessLauncher
 from agent.ports.manager_process import ManagerArguments
 
 ARGUMENTS = ManagerArguments(state_dir=Path("/unused"), listen="", advertise="")
-# Stands in for the manager: it reports its process ID as the node's, and waits.
-_PROGRAM = ["sh", "-c", 'echo "{\\"ready\\": true, \\"node_id\\": \\"$$\\"}"; exec sleep 60']
+# Stands in for the manager: it reads its input, reports its process ID as the node's, and waits.
+_PROGRAM = ["sh", "-c", 'cat; echo "{\\"ready\\": true, \\"node_id\\": \\"$$\\"}"; exec sleep 60']
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ctypes
 import secrets
 from collections.abc import Iterator
 
@@ -11,6 +12,19 @@ import pytest
 from engine.adapters.overlay.sandbox_nft import SandboxNft
 from engine.ports.overlay import NftTransaction
 from tests.integration.cluster.lan import run
+
+
+class _MallocInfo(ctypes.Structure):
+    """glibc's `struct mallinfo2`."""
+
+    _fields_ = (("counters", ctypes.c_size_t * 10),)
+
+
+def get_allocated_bytes() -> int:
+    mallinfo2 = ctypes.CDLL(None).mallinfo2
+    mallinfo2.restype = _MallocInfo
+    _, _, _, _, mapped_bytes, _, _, heap_bytes, _, _ = mallinfo2().counters
+    return mapped_bytes + heap_bytes
 
 
 @pytest.fixture
@@ -41,3 +55,16 @@ async def test_sandbox_closed_during_a_transaction_is_not_reused(name: str, toge
     tables = run("nsenter", f"--net={path}", "nft", "list", "tables")
     nft.close_all()
     assert tables == "table inet after\n"
+
+
+async def test_open_context_keeps_no_cache_of_tables(name: str) -> None:
+    """The cache of libnftables would take 10 MB for these tables."""
+    nft, path = SandboxNft(), f"/run/netns/{name}"
+    before_bytes = get_allocated_bytes()
+
+    await nft.run("box", path, "\n".join(f"add table inet t{number}" for number in range(20)))
+    await nft.run("box", path, "add chain inet t0 input")
+
+    kept_bytes = get_allocated_bytes() - before_bytes
+    nft.close_all()
+    assert kept_bytes < 2 << 20

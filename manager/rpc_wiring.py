@@ -1,0 +1,72 @@
+"""Wiring of the manager's gRPC services."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from manager.access.rpc import AccessService
+from manager.adapters.leader_ca import GrpcLeaderCA
+from manager.cluster.env import ClusterEnv
+from manager.consensus.consensus import Consensus
+from manager.identity.rpc import IdentityService
+from manager.leader.services import CurrentLeaderServices
+from manager.routes.app import ManagerHttpApi
+from manager.routes.local_call import serve_forwarded
+from manager.rpc.ca import CAService
+from manager.rpc.control import ManagerControlService
+from manager.rpc.dispatcher import DispatcherService
+from manager.rpc.logs import LogsService
+from manager.rpc.membership import MembershipService
+from manager.rpc.overlay import OverlayRpcService
+from manager.rpc.raft import RaftService
+from manager.server.raft_status import RaftStatusView
+from manager.server.tls_identity import TlsState
+from manager.store.replicated_store import ReplicatedStore
+from manager.tunnel.rpc import TunnelService
+from manager.tunnel.tunnels import Tunnels
+from process.clock import Clock
+
+
+def create_grpc_services(
+    env: ClusterEnv,
+    store: ReplicatedStore,
+    consensus: Consensus,
+    status: RaftStatusView,
+    leader: CurrentLeaderServices,
+    tls: TlsState,
+    app: ManagerHttpApi,
+    tunnels: Tunnels,
+    clock: Clock,
+) -> dict[str, object]:
+    """Return the handler of each gRPC service, by the service's name."""
+    return {
+        "skep.v1.Raft": RaftService(consensus.inbound),
+        "skep.v1.Membership": MembershipService(
+            consensus.membership, lambda: env.store.view().schema
+        ),
+        "skep.v1.Control": ManagerControlService(
+            partial(serve_forwarded, app), status.local_status
+        ),
+        "skep.v1.Dispatcher": DispatcherService(
+            leader.create_getter(lambda term: term.sessions),
+            leader.create_getter(lambda term: term.dispatch),
+            status.leader,
+        ),
+        "skep.v1.Overlay": OverlayRpcService(
+            leader.create_getter(lambda term: term.overlays),
+            leader.create_getter(lambda term: term.network_keys),
+            leader.create_getter(lambda term: term.monitor.reports),
+            store,
+            clock,
+        ),
+        "skep.v1.Tunnel": TunnelService(
+            tunnels, leader.create_getter(lambda term: term.node_broker)
+        ),
+        "skep.v1.CA": CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
+        "skep.v1.Access": AccessService(leader.create_getter(lambda term: term.access_feed)),
+        "skep.v1.Identity": IdentityService(store, consensus.read_barrier),
+        "skep.v1.Logs": LogsService(
+            leader.create_getter(lambda term: term.log_broker),
+            leader.create_getter(lambda term: term.node_broker),
+        ),
+    }
