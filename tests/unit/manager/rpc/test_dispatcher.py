@@ -14,7 +14,9 @@ from api.errors import InvalidArgument, Unsupported
 from api.swarm_errors import NoLeader
 from api.types.connections import ConnectionCount as Count
 from api.types.nodes import NodeDescription
-from manager.core.dispatcher.session_info import WeightedPeer
+from manager.core.dispatcher.session_info import WeightedPeer, build_cluster_info
+from manager.core.objects.cluster import Cluster
+from manager.core.objects.node import ManagerMember, Node
 from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.ports.outcomes import NotLeader
 from manager.rpc import auth
@@ -75,6 +77,16 @@ async def test_probe_names_the_leader_and_registers_nothing() -> None:
         message = await _first(_session(dispatcher, context(), is_probe=True))
 
         assert (message.leader.address, len(sessions)) == (leader.address, 0)
+
+
+def test_successor_is_the_follower_with_the_lowest_raft_id() -> None:
+    managers = [
+        Node(id=f"m{raft_id}", manager=ManagerMember(raft_id=raft_id, address=f"host{raft_id}:1"))
+        for raft_id in (9, 1, 5)
+    ]
+
+    assert build_cluster_info(Cluster(id="c"), managers, "m1").successor_address == "host5:1"
+    assert build_cluster_info(Cluster(id="c"), managers[:1], "m9").successor_address == ""
 
 
 async def test_session_registers_the_callers_node() -> None:
