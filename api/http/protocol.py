@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import cached_property, partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from uvicorn.config import Config
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE
@@ -15,9 +15,21 @@ from api.http.framing import HTTP2_PREFACE, FramingProtocol, RequestPhase
 from api.http.peers import identify_peer
 from api.http.principals import BEHIND_DAEMON_KEY
 from api.http.raw_stream import RawStream
-from api.http.request_body import DetachedBody
 from api.http.send_buffer import enlarge_send_buffer
 from api.http.unix_peers import is_unix_peer, peer_process_name, start_group_lookup
+
+
+class DetachedBody(NamedTuple):
+    """The rest of a body: `buffered`, and then the bytes on the non-blocking socket `descriptor`.
+
+    `remaining_bytes` is the rest of the body, or of the current chunk and its CRLF if `is_chunked`.
+    The descriptor still belongs to the connection, so it is valid only until the next `await`.
+    """
+
+    buffered: bytes
+    descriptor: int
+    is_chunked: bool
+    remaining_bytes: int
 
 
 class HijackProtocol(FramingProtocol):
@@ -128,6 +140,7 @@ class HijackProtocol(FramingProtocol):
             or self._is_closing
             or self.transport.is_closing()
             or self.transport.get_extra_info("ssl_object") is not None
+            or self._fixed_principal is not None  # its server must be able to abort the upload
         ):
             return None
         self._deliver_body()

@@ -2,29 +2,10 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple, Protocol, runtime_checkable
-
 from starlette.requests import Request
 
 from api.http.hijack import get_connection
-
-
-class DetachedBody(NamedTuple):
-    """The rest of a body: `buffered`, and then the bytes on the non-blocking socket `descriptor`.
-
-    `remaining_bytes` is the rest of the body, or of the current chunk and its CRLF if `is_chunked`.
-    The descriptor still belongs to the connection, so it is valid only until the next `await`.
-    """
-
-    buffered: bytes
-    descriptor: int
-    is_chunked: bool
-    remaining_bytes: int
-
-
-@runtime_checkable
-class _DetachingConnection(Protocol):
-    def detach_body(self) -> DetachedBody | None: ...
+from api.http.protocol import DetachedBody, HijackProtocol
 
 
 class RequestBody:
@@ -49,9 +30,10 @@ class RequestBody:
         """End the iteration, and leave the rest of the body to the caller.
 
         The connection then closes after the response. Returns None, and changes nothing, if the
-        body has already arrived, or if it arrives through TLS or a tunnel.
+        body has already arrived, if it is audited, or if it arrives through TLS, a tunnel or the
+        API socket of a container.
         """
-        if not isinstance(self._connection, _DetachingConnection):
+        if not isinstance(self._connection, HijackProtocol):
             return None
         body = self._connection.detach_body()
         self._is_detached = body is not None

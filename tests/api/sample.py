@@ -14,6 +14,7 @@ from api.http.app import Api
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
 from api.http.hijack import Duplex, UpgradeResponse
 from api.http.query import Query
+from api.http.request_body import RequestBody
 from api.http.routing import Router
 from api.versions import get_api_version
 
@@ -101,6 +102,11 @@ class Sample:
                 if not self.resume.is_set():
                     await self.resume.wait()
             return JsonResponse(self.received)
+
+        @self._router.post("/detach")
+        async def detach(request: Request) -> JsonResponse:
+            rest = RequestBody(request).detach()
+            return JsonResponse(rest and rest.remaining_bytes)
 
     async def _endless(self) -> AsyncIterator[bytes]:
         try:

@@ -181,6 +181,24 @@ async def test_client_with_a_certificate_is_served_over_tls(certificates: Path) 
 
 
 @_needs_openssl
+@pytest.mark.parametrize(("has_tls", "remaining_bytes"), [(False, 100), (True, None)])
+async def test_body_is_detached_only_without_tls(
+    certificates: Path, has_tls: bool, remaining_bytes: int | None
+) -> None:
+    context = ssl.create_default_context(cafile=certificates / "ca.pem") if has_tls else None
+    access = _access(certificates, verify=False) if has_tls else ListenerAccess()
+    head = "POST /detach HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 100"
+
+    async with _served([TcpAddress("127.0.0.1", 0)], access) as port:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
+        writer.write(f"{head}\r\n\r\n".encode())
+        reply = parse_reply(await reader.read())
+        writer.close()
+
+    assert reply.json() == remaining_bytes
+
+
+@_needs_openssl
 async def test_client_of_intermediate_ca_is_served(certificates: Path) -> None:
     """As in Docker, `tlscacert` may hold only the intermediate CA."""
     context = ssl.create_default_context(cafile=certificates / "ca.pem")

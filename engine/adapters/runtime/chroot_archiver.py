@@ -15,7 +15,8 @@ from contextlib import aclosing
 from typing import TypeVar
 
 from api.errors import Conflict, Internal, InvalidArgument, NoSpaceLeft, SkepError
-from api.http.request_body import DetachedBody, RequestBody
+from api.http.protocol import DetachedBody
+from api.http.request_body import RequestBody
 from engine.adapters.mounts import unshare_working_directory
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime.archive_worker import ArchiveWorker

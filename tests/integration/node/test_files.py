@@ -311,6 +311,20 @@ def test_large_upload_arrives_unchanged(
     assert read_file(daemon, ref, "/tmp/x") == content
 
 
+def test_client_disconnect_stops_a_large_upload(daemon: Node) -> None:
+    ref, tar = create_container(daemon), tar_of(("x", bytes(8 << 20)))
+    head = f"PUT /containers/{ref}/archive?path=/tmp HTTP/1.1\r\nContent-Length: {len(tar)}\r\n\r\n"
+
+    with socket.socket(socket.AF_UNIX) as client:
+        client.settimeout(60)
+        client.connect(daemon.url.removeprefix("unix://"))
+        client.sendall(head.encode() + tar[: 4 << 20])
+        client.shutdown(socket.SHUT_WR)
+        response = client.makefile("rb").read()
+
+    assert b"the client disconnected during the upload" in response
+
+
 def test_client_gets_the_error_of_a_large_upload(daemon: Node) -> None:
     """The Python client reads the response only after it has sent the whole request."""
     container = daemon.api().containers.get(create_container(daemon))
