@@ -11,7 +11,8 @@ from msgspec.structs import replace
 
 from api.cluster_errors import NoSuchNode
 from api.errors import Overloaded
-from api.types.nodes import NodeDescription, NodeRole
+from api.types.nodes import EngineDescription, NodeDescription, NodeRole
+from api.wire_version import version_plugins
 from manager.core.dispatcher.node_status import Registration, is_lost
 from manager.core.dispatcher.session_info import SessionInfo
 from manager.core.objects.node import IssuanceState, ManagerMember, Node
@@ -477,6 +478,22 @@ async def test_node_is_not_down_while_handshakes_wait() -> None:
 
         assert (harness.state("w1"), harness.state("m1")) == ("down", "down")
         await cancel(sampling)
+
+
+async def test_agent_of_this_release_waits_in_the_queue_when_an_older_one_is_refused() -> None:
+    description = NodeDescription(Engine=EngineDescription(Plugins=version_plugins()))
+    async with session_harness(workers=2) as harness:
+        limits = QueueLimits(max_active=1, max_waiting=2, max_wait_s=0.001)
+        queue = harness.sessions.load.registrations = AdmissionQueue("", limits, harness.clock)
+        async with queue:
+            registration = replace(ARRIVAL, description=description)
+            waiting = asyncio.create_task(harness.sessions.admit("w1", registration))
+            await until(lambda: queue.waiting_count == 1)
+            with pytest.raises(Overloaded):
+                await harness.sessions.admit("w2", ARRIVAL)
+        await waiting
+
+        assert harness.state("w1") == "ready"
 
 
 async def test_agent_that_gives_up_on_a_slow_write_has_time_to_return() -> None:
