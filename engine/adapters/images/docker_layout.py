@@ -12,6 +12,7 @@ such a release created, `diff` is a symlink to `upper` instead.
 
 from __future__ import annotations
 
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -43,6 +44,7 @@ def adapt_existing_rootfs(directory: Path) -> None:
         mount_id.write_text(directory.name)
 
 
-def has_real_diff(directory: Path) -> bool:
-    """Return whether a rootfs's writable layer is the directory `diff`, rather than `upper`."""
-    return (directory / "upper").is_symlink()
+def get_upper_dir(directory: str) -> str:
+    """Return the real directory of the writable layer, not the symlink to it."""
+    upper = f"{directory}/upper"
+    return f"{directory}/diff" if os.path.islink(upper) else upper

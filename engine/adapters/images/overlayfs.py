@@ -93,11 +93,6 @@ class OverlaySnapshotter:
         self._pending_inherit: set[str] = set()
         self._link_by_chain = self._read_layers()
         self._rootfs_links = self._read_rootfs_links()
-        self._with_real_diff = {
-            container_id
-            for container_id in self._rootfs_links
-            if docker_layout.has_real_diff(self._roots / container_id)
-        }
         self._view_links = {
             container_id: _read_links(self._roots / container_id / "views")
             for container_id in self._rootfs_links
@@ -188,7 +183,6 @@ class OverlaySnapshotter:
         await self._run(self._delete_rootfs, container_id)
         self._rootfs_links.pop(container_id, None)
         self._view_links.pop(container_id, None)
-        self._with_real_diff.discard(container_id)
 
     def root(self, container_id: str) -> Path:
         """Return the path where `mount` mounts the rootfs."""
@@ -202,13 +196,13 @@ class OverlaySnapshotter:
         return {
             "LowerDir": ":".join([f"{layers}/{name}/diff" for name in names]),
             "MergedDir": f"{directory}/merged",
-            "UpperDir": f"{directory}/{self._get_upper_name(container_id)}",
+            "UpperDir": docker_layout.get_upper_dir(directory),
             "WorkDir": f"{directory}/work",
         }
 
     def rootfs_paths(self, container_id: str, chain_ids: Sequence[str]) -> tuple[Path, list[Path]]:
         """Return the writable layer's directory, and the lower layers' directories, top first."""
-        upper = self._roots / container_id / self._get_upper_name(container_id)
+        upper = Path(docker_layout.get_upper_dir(f"{self._roots}/{container_id}"))
         return upper, [self.layer_path(chain) for chain in reversed(chain_ids)]
 
     def layer_path(self, chain_id: str) -> Path:
@@ -338,7 +332,6 @@ class OverlaySnapshotter:
             stage_rootfs(staging, links, marker_files, self._owner)
             if _DOCKERENV in marker_files:  # a container's rootfs, not a build step's
                 docker_layout.adapt_new_rootfs(staging, container_id)
-                self._with_real_diff.add(container_id)
             if durable:
                 fsync_paths(staging / "layers", staging)
             staging.rename(self._roots / container_id)
@@ -366,9 +359,6 @@ class OverlaySnapshotter:
         if chain_id not in self._link_by_chain:
             raise NotFound(f"layer {chain_id} does not exist")
         return self._link_by_chain[chain_id]
-
-    def _get_upper_name(self, container_id: str) -> str:
-        return "diff" if container_id in self._with_real_diff else "upper"
 
     def _write_views(self, container_id: str, links: Sequence[str]) -> None:
         replace_file(self._roots / container_id / "views", "\n".join(links).encode())
