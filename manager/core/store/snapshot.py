@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Generator, Iterable, Iterator
+from operator import attrgetter
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -32,7 +33,7 @@ _LENGTH_BYTES: Final = 4
 # The objects that are grouped, or stored, in one step of a few milliseconds.
 _STEP_OBJECTS: Final = 2_000
 
-_Groups: TypeAlias = dict[str, list[StoredObject]]
+_Groups: TypeAlias = dict[tuple[str, str], list[StoredObject]]
 
 
 class Row(Struct, frozen=True, array_like=True, gc=False):
@@ -95,34 +96,31 @@ def encode_snapshot(state: StoreState) -> Iterator[bytes]:
     # Objects that change from now on are freed group by group, instead of all at the end.
     del state
     for kind, groups in groups_by_kind.items():
-        has_copies = schema >= COPIES_SCHEMA and any(groups)
+        has_copies = schema >= COPIES_SCHEMA and any(group for group, _ in groups)
         yield from _encode_groups(_ChunkWriter(get_codec(kind), schema, has_copies), groups)
     yield _encode_frame(schema, SnapshotTrailer(objects=count))
 
 
 def _group_objects(table: TableState[Any]) -> Generator[bytes, None, _Groups]:
-    """Return the objects by group, so that neighbours differ in few fields."""
-    groups: defaultdict[str, list[StoredObject]] = defaultdict(list)
-    for count, item in enumerate(filter(None, map(table.get, _sorted_ids(table))), 1):
-        groups[table.table.group(item)].append(item)
+    """Return the objects by group, so that neighbours differ in few fields.
+
+    A group is split by the start of the ids, since sorting all of it might take too long a step.
+    """
+    groups: defaultdict[tuple[str, str], list[StoredObject]] = defaultdict(list)
+    for count, item in enumerate(table.all(), 1):
+        groups[table.table.group(item), item.id[:1]].append(item)
         if count % _STEP_OBJECTS == 0:
             yield b""
     return groups
 
 
 def _encode_groups(writer: _ChunkWriter, groups: _Groups) -> Iterator[bytes]:
-    for key in list(groups):
-        for item in groups.pop(key):
+    for key in sorted(groups):
+        for item in sorted(groups.pop(key), key=attrgetter("id")):
             if writer.add(item):
                 yield writer.flush()
     if writer.rows:
         yield writer.flush()
-
-
-def _sorted_ids(table: TableState[Any]) -> Iterator[str]:
-    """Yield the ids in order. Sorting all at once would take too long a step."""
-    for key in table.list_keys("bucket"):
-        yield from sorted(table.ids("bucket", key))
 
 
 def decode_snapshot(
