@@ -197,9 +197,10 @@ class AllocateLoop:
             yield _build_service_change(service, endpoint)
 
     def _record_failure(self, service_id: str, error: SkepError) -> None:
-        if self._service_errors.get(service_id) != error.message:
-            log.warning("service.not_allocated", service_id=service_id, reason=error.message)
-        self._service_errors[service_id] = error.message
+        reason = error.reason if isinstance(error, AddressesExhausted) else error.message
+        if self._service_errors.get(service_id) != reason:
+            log.warning("service.not_allocated", service_id=service_id, reason=reason)
+        self._service_errors[service_id] = reason
 
     async def _plan_node_changes(self, ids: Iterable[str]) -> list[Callable[[Transaction], None]]:
         """Return the changes that store each node's addresses, or the reason why it has none."""
@@ -257,7 +258,7 @@ class AllocateLoop:
             attachments = self._allocation.plan_task(task, service)
         except SkepError as error:
             self._record_failure(service.id, error)
-            return _with_error(task, error.message)
+            return _with_error(task, self._service_errors[service.id])
         return _with_error(allocate_task(task, service, attachments), "")
 
 

@@ -140,7 +140,7 @@ async def test_full_ingress_network_is_reported_until_an_address_is_released() -
         error = "no available IPv4 addresses on the network ingress: create it again"
         assert list_reasons() == ["network-full"]
         assert error in get_node().status.Message
-        assert sorted(error in task.status.Err for task in cluster.tasks(service_id)) == [
+        assert sorted(task.status.Err.startswith(error) for task in cluster.tasks(service_id)) == [
             False,
             True,
         ]
