@@ -16,7 +16,7 @@ def defer_pydantic_models() -> Iterator[None]:
     """
     config, rebuild = BaseModel.model_config, vars(BaseModel)["model_rebuild"]
 
-    def rebuild_if_used(model: type[BaseModel], **options: object) -> object:
+    def rebuild_if_used(model: type[BaseModel], /, **options: object) -> object:
         # Pydantic passes options when a model is used, and FastAPI passes none.
         return rebuild.__func__(model, **options) if options else None
 

@@ -7,6 +7,7 @@ import json
 import re
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -174,6 +175,16 @@ def test_init_with_autolock_requires_the_key_after_a_restart(node: Host) -> None
 
     assert "" == unlock(node, key)
     wait_until(lambda: is_ready(node), "the node to be ready")
+
+
+def test_node_of_the_only_manager_does_not_load_grpcio(node: Host) -> None:
+    init(node)
+    wait_until(lambda: is_ready(node), "the node to be ready")
+
+    libraries = Path(f"/proc/{node.daemon_pids()[0]}/maps").read_text()
+
+    assert "/google/_upb/" in libraries
+    assert "/grpc/" not in libraries
 
 
 def test_unlock_key_is_rotated_and_autolock_is_disabled(node: Host) -> None:
