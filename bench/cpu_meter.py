@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -27,7 +27,8 @@ class CpuMeter:
         """Move the hosts' daemons into the cgroup, which also counts their future children."""
         for host in hosts:
             for pid in host.network.processes(host.number):
-                (self.daemons / "cgroup.procs").write_text(str(pid))
+                with suppress(ProcessLookupError):  # a short command, such as iptables
+                    (self.daemons / "cgroup.procs").write_text(str(pid))
 
     def read_s(self, hosts: Cluster) -> float:
         """Return the CPU seconds used so far."""
