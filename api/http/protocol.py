@@ -15,8 +15,12 @@ from api.http.framing import HTTP2_PREFACE, FramingProtocol, RequestPhase
 from api.http.peers import identify_peer
 from api.http.principals import BEHIND_DAEMON_KEY
 from api.http.raw_stream import RawStream
+from api.http.request_head import RequestHead
+from api.http.response_batch import ResponseBatch
 from api.http.send_buffer import enlarge_send_buffer
 from api.http.unix_peers import is_unix_peer, peer_process_name, start_group_lookup
+
+_READ_METHODS = frozenset({"GET", "HEAD"})
 
 
 class DetachedBody(NamedTuple):
@@ -36,7 +40,8 @@ class HijackProtocol(FramingProtocol):
     """One client connection.
 
     It implements `hijack.Connection`, as `skep.connection` in a scope's extensions. With a
-    `fixed_principal`, it never identifies its peer.
+    `fixed_principal`, it never identifies its peer. A `batch` is only for Unix sockets, since a
+    TCP connection is closed at the client's end of input, and would lose a deferred response.
     """
 
     def __init__(
@@ -47,9 +52,11 @@ class HijackProtocol(FramingProtocol):
         _loop: asyncio.AbstractEventLoop | None = None,
         *,
         fixed_principal: Principal | None = None,
+        batch: ResponseBatch | None = None,
     ) -> None:
         super().__init__(config, server_state, app_state, _loop)
         self._fixed_principal = fixed_principal
+        self._batch = batch
         self._group_lookup: asyncio.Future[Principal] | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override] # as uvicorn's own
@@ -67,6 +74,12 @@ class HijackProtocol(FramingProtocol):
         if self._group_lookup is not None:
             self._group_lookup.cancel()
         super().connection_lost(exc)
+
+    def shutdown(self) -> None:
+        """Close the connection after the current response."""
+        if self._batch is not None:
+            self._batch.flush()
+        super().shutdown()
 
     def data_received(self, data: bytes) -> None:
         """Process input once the peer's groups are known."""
@@ -98,16 +111,16 @@ class HijackProtocol(FramingProtocol):
         if cycle.disconnected or self.transport.is_closing():
             return
         end = b"\r\n" if cycle.keep_alive else b"Connection: close\r\n\r\n"
-        if self.scope["method"] == "HEAD":
-            content = b""
-        self.transport.write(
-            STATUS_LINE[status] + self.default_header_lines + headers + end + content
-        )
+        method = self.scope["method"]
+        head = STATUS_LINE[status] + self.default_header_lines + headers + end
+        data = head if method == "HEAD" else head + content
         cycle.response_started = cycle.response_complete = True
         cycle.message_event.set()
-        if not cycle.keep_alive:
-            self.transport.close()
-        cycle.on_response()
+        is_plain_read = method in _READ_METHODS and self.phase is RequestPhase.READ_AHEAD
+        if self._batch is not None and is_plain_read:
+            self._batch.add(partial(self._write_response, data))
+        else:
+            self._write_response(data)
 
     async def hijack(self, head: bytes) -> RawStream:
         """Send the head and hand over the connection. Errors: ConnectionResetError."""
@@ -158,6 +171,18 @@ class HijackProtocol(FramingProtocol):
     def default_header_lines(self) -> bytes:
         """The headers of every response, as lines that end in CRLF."""
         return b"".join(b"%b: %b\r\n" % header for header in self.server_state.default_headers)
+
+    def _start_request(self, head: RequestHead) -> None:
+        if self._batch is not None:
+            self._batch.count_request()
+        super()._start_request(head)
+
+    def _write_response(self, data: bytes) -> None:
+        if not self.transport.is_closing():
+            self.transport.write(data)
+        if not self.cycle.keep_alive:
+            self.transport.close()
+        self.on_response_complete()
 
     def _resume_after_lookup(self, data: bytes, lookup: asyncio.Future[Principal]) -> None:
         if lookup.cancelled() or self.transport.is_closing():

@@ -16,6 +16,7 @@ from api.http.acceptor import Acceptor
 from api.http.listeners import Listener
 from api.http.principals import BEHIND_DAEMON_KEY
 from api.http.protocol import HijackProtocol
+from api.http.response_batch import ResponseBatch
 from api.http.server_tls import GetAuthority, ServerTls
 from api.http.shortcut import Shortcut, ShortcutProtocol
 from api.http.tls import TlsProtocol
@@ -45,6 +46,7 @@ class ApiServer:
         """
         self._request_state = {BEHIND_DAEMON_KEY: True} if is_behind_daemon else {}
         self._shortcut = shortcut
+        self._batch = ResponseBatch()
         self._listeners = listeners
         self.tls = next(filter(None, (listener.tls for listener in listeners)), None)
         """The TLS settings that the ports share; None without a TLS port."""
@@ -107,7 +109,7 @@ class ApiServer:
     def _create_unix_protocol(self) -> asyncio.Protocol:
         if self._shortcut is None:
             return self._create_protocol(None)
-        return ShortcutProtocol(self._config, self._state, {}, self._shortcut)
+        return ShortcutProtocol(self._config, self._state, {}, self._shortcut, self._batch)
 
     def _create_protocol(self, tls: ServerTls | None) -> asyncio.Protocol:
         request_state: dict[str, object] = {**self._request_state}

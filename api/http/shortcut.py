@@ -19,6 +19,7 @@ from api.errors import SkepError
 from api.http.framing import RequestPhase
 from api.http.principals import with_principal
 from api.http.protocol import HijackProtocol
+from api.http.response_batch import ResponseBatch
 
 _END_OF_HEAD = b"\r\n\r\n"
 
@@ -79,8 +80,9 @@ class ShortcutProtocol(HijackProtocol):
         server_state: ServerState,
         app_state: dict[str, Any],
         shortcut: Shortcut,
+        batch: ResponseBatch,
     ) -> None:
-        super().__init__(config, server_state, app_state)
+        super().__init__(config, server_state, app_state, batch=batch)
         self._shortcut = shortcut
         self._relay: Relay | None = None
         self._relay_done: asyncio.Future[None] | None = None
