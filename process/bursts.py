@@ -27,9 +27,9 @@ class BurstCoalescer:
         """The longest time until the callbacks so far have run."""
         return self._delay_s if self._callbacks else 0.0
 
-    def count_event(self, now_s: float) -> None:
-        """Record an event."""
-        paid_until_s = max(self._paid_until_s, now_s) + _SPACING_S
+    def count_event(self, now_s: float, weight: int = 1) -> None:
+        """Record an event, which counts `weight` times."""
+        paid_until_s = max(self._paid_until_s, now_s) + weight * _SPACING_S
         self.is_bursting = paid_until_s > now_s + _BURST_S
         self._paid_until_s = min(paid_until_s, now_s + _BURST_S)
 

@@ -15,7 +15,8 @@ from msgspec.structs import replace
 from manager.core.raft.messages import Message, MessageKind, entries_size
 from process.bursts import BurstCoalescer
 
-_DELAY_S: Final = 0.01
+_DELAY_S: Final = 0.02
+_PROPOSAL_WEIGHT: Final = 3  # a burst begins at 50 proposals a second
 MAX_HELD_BYTES: Final = 64 << 10
 
 
@@ -34,7 +35,7 @@ class AppendBatcher:
 
     def count_proposal(self, now_s: float) -> None:
         """Record a proposal."""
-        self._bursts.count_event(now_s)
+        self._bursts.count_event(now_s, _PROPOSAL_WEIGHT)
 
     def send(self, message: Message) -> None:
         """Send a message, or hold it back."""

@@ -40,6 +40,9 @@ R = TypeVar("R")
 
 _MAX_VOID_INDEXES: Final = 64
 _MAX_FILL_FACTOR: Final = 10
+# Clients' writes are a burst at a third of the rate of the loops' batches, which wait for each
+# other. Otherwise the cost of the wake-ups could keep a client below the rate that merges them.
+_UPDATE_WEIGHT: Final = 3
 
 
 class ReplicatedStore:
@@ -226,12 +229,14 @@ class ReplicatedStore:
         if applied.is_void:
             self._void_indexes.append(index)
         self._state, self._view = applied.state, View(applied.state)
+        weight = 1
         if applied is adopted:
             # The entry is applied, so the callers need not wait for `propose` to return.
             for batch in self._in_flight_batches:
                 batch.mark_committed()
+                weight = weight if batch.is_bulk else _UPDATE_WEIGHT
         if self._wakeups is not None:
-            self._wakeups.count_event(time.monotonic())
+            self._wakeups.count_event(time.monotonic(), weight)
         self._watchers.publish(index, applied.events)
 
     def _adopt(self, index: int, data: bytes) -> ApplyResult | None:
