@@ -53,6 +53,7 @@ from manager.loops.service_views import (
     default_rebalance_policy,
     find_stable_service,
     get_service,
+    is_scaled_to_zero,
     list_slot_tasks,
     may_omit_slots,
 )
@@ -187,6 +188,9 @@ class OrchestrateLoop:
         """Return a service's next changes. A large plan takes turns with other services."""
         if (changes := self._backlogs.pop(service_id, None)) is not None:
             self._queue.add(service_id)  # it may have changed since it was planned
+        elif is_scaled_to_zero(self._store.view(), service_id):
+            self._forget(service_id)
+            return []
         else:
             started_s = self._clock.now_s()
             view = self._build_view(service_id)

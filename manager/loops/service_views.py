@@ -70,6 +70,20 @@ def get_service(view: View, service_id: str) -> Service:
     return view.services.get(service_id) or Service(id=service_id, is_removed=True)
 
 
+def is_scaled_to_zero(view: View, service_id: str) -> bool:
+    """Return whether a service wants no task, has none, and has no update or rollout to end."""
+    service = view.services.get(service_id)
+    if service is None or service.is_removed or service.update_status is not None:
+        return False
+    mode = service.spec.Mode.Replicated
+    return (
+        mode is not None
+        and mode.Replicas == 0
+        and not view.tasks.count(service=service_id)
+        and service_id not in view.rollouts
+    )
+
+
 def find_stable_service(view: View, service: Service) -> Service | None:
     """Return a service with its stable spec; None outside of a rollout."""
     rollout = None if service.is_removed else active_rollout(view, service.id)
