@@ -120,15 +120,22 @@ def service() -> Service:
     return Service()
 
 
+@pytest.fixture
+def open_grpcio() -> Any:
+    return open_channel
+
+
 @pytest_asyncio.fixture(params=["own", "grpcio client", "grpcio server"])
-async def channel(request: pytest.FixtureRequest, service: Service) -> AsyncIterator[Any]:
+async def channel(
+    request: pytest.FixtureRequest, service: Service, open_grpcio: Any
+) -> AsyncIterator[Any]:
     async with AsyncExitStack() as stack:
         if request.param == "grpcio server":
             server = serve_grpcio(CREDENTIALS, lambda server: add_to_grpcio(service, server))
             address = f"127.0.0.1:{await stack.enter_async_context(server)}"
         else:
             address = await stack.enter_async_context(serve_on_loopback(build_server(service)))
-        connect = open_channel if request.param == "grpcio client" else open_manager_channel
+        connect = open_grpcio if request.param == "grpcio client" else open_manager_channel
         yield await stack.enter_async_context(connect(address, CREDENTIALS))
 
 
@@ -207,6 +214,8 @@ async def test_both_sides_stream_in_one_call(channel):
     assert await anext(responses, None) is None
 
 
+# Other channels of grpcio enlarge their window by chance, as they measure the link.
+@pytest.mark.parametrize("open_grpcio", [open_session_channel])
 async def test_unread_stream_holds_back_its_handler_but_no_other_call(channel, service):
     stream = call(channel, "flood", b"")
     await anext(aiter(stream))
