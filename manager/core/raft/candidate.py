@@ -42,6 +42,8 @@ def handle_vote_request(state: RaftState, message: Message) -> None:
     )
     # Learners vote too: a conf change that is not in their log yet may have promoted them.
     is_granted = may_vote and state.log.is_up_to_date(message.log_term, message.index)
+    # A removed member with a longer log never leads, so the candidate may depend on its commit.
+    commit = 0 if is_granted or state.is_promotable() else state.log.committed
     state.send_after_append(
         Message(
             kind=_REPLY_KINDS[message.kind],
@@ -50,6 +52,8 @@ def handle_vote_request(state: RaftState, message: Message) -> None:
             # A granted pre-vote carries the requested term, which this member has not reached.
             term=message.term if is_granted else state.term,
             reject=not is_granted,
+            commit=commit,
+            log_term=state.log.term(commit) if commit else 0,
         )
     )
     if is_granted and message.kind is MessageKind.VOTE:
@@ -110,7 +114,12 @@ def _request_votes(state: RaftState, kind: MessageKind, term: int, context: byte
 
 
 def _count_vote(state: RaftState, message: Message) -> None:
-    tracker = state.tracker
+    log, tracker = state.log, state.tracker
+    if message.commit > log.committed and log.matches(message.log_term, message.commit):
+        # The entries may change the configuration, in which the votes so far would not count.
+        log.commit_to(message.commit)
+        follower.become_follower(state, state.term, NONE)
+        return
     tracker.record_vote(message.sender, not message.reject)
     match tracker.tally_votes(tracker.votes):
         case VoteResult.WON if state.role is RaftRole.PRE_CANDIDATE:
