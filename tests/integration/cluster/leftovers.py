@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan import read_cmdline, run
+
+# The id of another test's container may contain a short name by chance.
+_RANDOM_ID = re.compile(r"[0-9a-f]{12,}")
 
 
 def find_leftovers(name: str) -> dict[str, list[str]]:
@@ -24,7 +28,10 @@ def find_leftovers(name: str) -> dict[str, list[str]]:
         "groups": [str(path) for path in Path("/sys/fs/cgroup").glob(f"*/*{name}*")],
         "directories": os.listdir("/tmp"),
     }
-    matches = {kind: [line for line in lines if name in line] for kind, lines in resources.items()}
+    matches = {
+        kind: [line for line in lines if name in _RANDOM_ID.sub("-", line)]
+        for kind, lines in resources.items()
+    }
     return {kind: lines for kind, lines in matches.items() if lines}
 
 
