@@ -20,7 +20,7 @@ import structlog
 import uvloop
 
 from api.errors import SkepError
-from manager.overload.stop import stop_on_signal
+from manager.overload.stop import exit_without_finalization, stop_on_signal
 from manager.startup.options import InitConfig, parse_init_config, parse_options
 from process.enum_lookup import remove_enum_lookup_hook
 from process.error_groups import unwrap_group
@@ -97,4 +97,4 @@ def _print_json(payload: dict[str, object]) -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    exit_without_finalization(main())

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-from typing import Final
+import sys
+from contextlib import suppress
+from typing import Final, NoReturn
 
 import structlog
 
@@ -34,6 +36,18 @@ def stop_on_signal(timeout_s: float = STOP_TIMEOUT_S) -> asyncio.Event:
     for signum in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signum, on_signal)
     return stop
+
+
+def exit_without_finalization(exit_code: int) -> NoReturn:
+    """Exit after the event loop has ended.
+
+    Python's finalization is slow with a large state. It also removes the handler of the stop's
+    deadline, which would then kill the process.
+    """
+    with suppress(OSError):
+        sys.stdout.flush()
+        sys.stderr.flush()
+    os._exit(exit_code)
 
 
 def _exit_now(*_: object) -> None:

@@ -20,6 +20,24 @@ async def main():
 
 uvloop.run(main())
 """
+SLOW_FINALIZATION = """
+import os, signal, uvloop
+from manager.overload.stop import exit_without_finalization, stop_on_signal
+
+class State:
+    def __del__(self, pause=signal.pause):
+        pause()
+
+async def main():
+    stop = stop_on_signal(timeout_s=5)
+    os.kill(os.getpid(), signal.SIGTERM)
+    await stop.wait()
+
+state = State()
+uvloop.run(main())
+print("stopped", end="")
+exit_without_finalization(3)
+"""
 
 
 def run_stuck_process(setup: str = "") -> subprocess.CompletedProcess[bytes]:
@@ -40,3 +58,11 @@ def test_process_whose_log_is_blocked_exits_after_sigterm() -> None:
     )
 
     assert result.returncode == 0
+
+
+def test_deadline_does_not_kill_a_process_that_has_stopped_in_time() -> None:
+    command = [sys.executable, "-c", SLOW_FINALIZATION]
+
+    result = subprocess.run(command, capture_output=True, timeout=20, check=False)
+
+    assert (result.returncode, result.stdout) == (3, b"stopped")
