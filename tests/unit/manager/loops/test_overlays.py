@@ -491,7 +491,7 @@ async def test_new_session_does_not_confirm_the_updates_of_the_old_one() -> None
 class EndlessBurst(BurstCoalescer):
     """Defers every callback."""
 
-    def count_event(self, now_s: float) -> None:
+    def count_event(self, now_s: float, weight: int = 1) -> None:
         self.is_bursting = True
 
 
