@@ -1,0 +1,1 @@
+"""The web dashboard: its built files, and the rules that both of its servers follow."""

@@ -1,0 +1,1 @@
+"""Routing, guards and messages of the dashboard's servers. No I/O, and portable."""
