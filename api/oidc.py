@@ -67,3 +67,8 @@ def decode_metadata(provider: str, issuer: str, content: bytes) -> ProviderMetad
 def derive_nonce(signing_request: str) -> str:
     """Return a login's nonce. It ties the ID token to the client's new key."""
     return hashlib.sha256(signing_request.encode()).hexdigest()
+
+
+def derive_session_nonce(secret: str) -> str:
+    """Return a session's nonce. With the prefix, a signing request cannot serve as the secret."""
+    return derive_nonce(f"session:{secret}")

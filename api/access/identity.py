@@ -18,8 +18,8 @@ CERTIFICATE_PREFIX: Final = "cert:"
 ANONYMOUS_USER: Final = "anonymous"
 
 _CREDENTIAL_KINDS: Final = {
-    PrincipalKind.LOGIN: CredentialKind.CERTIFICATE,
-    PrincipalKind.TOKEN: CredentialKind.TOKEN,
+    PrincipalKind.LOGIN: (CredentialKind.CERTIFICATE,),
+    PrincipalKind.TOKEN: (CredentialKind.TOKEN, CredentialKind.SESSION),
 }
 
 
@@ -71,11 +71,11 @@ def _add_prefix(prefix: str, user: str, groups: tuple[str, ...]) -> UserIdentity
 def _identify_by_credential(
     principal: Principal, source: AccessSource, now_s: float
 ) -> UserIdentity:
-    kind = _CREDENTIAL_KINDS[principal.kind]
+    kinds = _CREDENTIAL_KINDS[principal.kind]
     found = source.find_credential(principal.credential_id)
-    if found is None or found[0].Kind is not kind:
-        raise Unauthenticated(f"the {kind} is revoked, expired or unknown: log in again")
+    if found is None or found[0].Kind not in kinds:
+        raise Unauthenticated(f"the {kinds[0]} is revoked, expired or unknown: log in again")
     credential, user = found
     if credential.Expires <= now_s:
-        raise Unauthenticated(f"the {kind} of {user.Name} has expired: log in again")
+        raise Unauthenticated(f"the {credential.Kind} of {user.Name} has expired: log in again")
     return UserIdentity(user.Name, tuple(user.Groups), credential.Expires)

@@ -85,6 +85,8 @@ SKEP_OPERATIONS: Final = (
     Operation("Login", "POST /cluster/access/login", "create", "access", LEADER, reach=PUBLIC),
     Operation("LoginProviderList", "GET /cluster/access/login/providers", "list", "access", MANAGER, reach=PUBLIC),
     Operation("IdTokenLogin", "POST /cluster/access/login/oidc", "create", "access", LEADER, reach=PUBLIC),
+    Operation("SessionLogin", "POST /cluster/access/login/session", "create", "access", LEADER, reach=PUBLIC),
+    Operation("IdTokenSessionLogin", "POST /cluster/access/login/oidc/session", "create", "access", LEADER, reach=PUBLIC),
     Operation("Logout", "POST /cluster/access/logout", "delete", "access", LEADER, reach=SELF),
     Operation("UserList", "GET /cluster/access/users", "list", "access", MANAGER),
     Operation("UserCreate", "POST /cluster/access/users", "create", "access", LEADER),

@@ -121,6 +121,7 @@ class CredentialKind(StrEnum):
     CERTIFICATE = "certificate"
     TOKEN = "token"  # noqa: S105 - not a password
     ONE_TIME_TOKEN = "one-time-token"  # noqa: S105 - only good for one login
+    SESSION = "session"  # a login's token, for a client that cannot use a certificate
 
 
 class Credential(Struct, frozen=True, kw_only=True):

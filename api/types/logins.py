@@ -42,6 +42,30 @@ class IdTokenLoginRequest(CertificateRequest, frozen=True, kw_only=True):
         return f"IdTokenLoginRequest(Provider={self.Provider!r})"  # omits the token
 
 
+class SessionRequest(Struct, frozen=True, kw_only=True):
+    """A request for a session, with a token or a one-time token as the proof of identity."""
+
+    Token: str
+
+    def __repr__(self) -> str:
+        return "SessionRequest()"  # omits the token
+
+
+class IdTokenSessionRequest(Struct, frozen=True, kw_only=True):
+    """A request for a session, with a person's ID token as the proof of identity.
+
+    IDToken:  its nonce must be the SHA-256 of `session:` and `Secret`, in hex.
+    Secret:   a random text that the client has chosen for this login.
+    """
+
+    Provider: str
+    IDToken: str
+    Secret: str
+
+    def __repr__(self) -> str:
+        return f"IdTokenSessionRequest(Provider={self.Provider!r})"  # omits the token
+
+
 class LoginResponse(Struct, frozen=True, kw_only=True):
     """A user's new certificate, in PEM."""
 
@@ -103,7 +127,7 @@ class TokenResponse(Struct, frozen=True, kw_only=True):
 
 
 class CredentialStatus(Struct, frozen=True, kw_only=True):
-    """A valid token or certificate."""
+    """A valid token, certificate or session."""
 
     ID: str
     Kind: CredentialKind

@@ -21,6 +21,7 @@ from api.types.logins import (
     CredentialStatus,
     GroupChange,
     LoginResponse,
+    SessionRequest,
     TokenLoginRequest,
     TokenResponse,
     TokenSpec,
@@ -55,6 +56,20 @@ async def post_login(
     async with limit_failed_logins(request):
         response = await log_in_with_token(env, login)
     annotate(request.scope, user=response.User)
+    return JsonResponse(response)
+
+
+@router.post("/cluster/access/login/session", openapi_extra=describe(TokenResponse))
+async def post_session_login(
+    env: Cluster, request: Request, login: Annotated[SessionRequest, body(SessionRequest)]
+) -> JsonResponse:
+    """Exchange a token for a session, which is a short-lived token."""
+    from manager.access.logins.sessions import start_session_with_token
+
+    annotate(request.scope, method="token")
+    async with limit_failed_logins(request):
+        response = await start_session_with_token(env, login)
+    annotate(request.scope, user=response.User, credential=response.ID[:12])
     return JsonResponse(response)
 
 

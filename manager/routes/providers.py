@@ -10,7 +10,12 @@ from fastapi import APIRouter, Request
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
 from api.http.principals import annotate
-from api.types.logins import IdTokenLoginRequest, LoginResponse
+from api.types.logins import (
+    IdTokenLoginRequest,
+    IdTokenSessionRequest,
+    LoginResponse,
+    TokenResponse,
+)
 from api.types.providers import LoginProvider
 from manager.routes.arguments import body
 from manager.routes.envs import Cluster
@@ -39,3 +44,19 @@ async def post_id_token_login(
         return JsonResponse(
             await log_in_with_id_token(env, login, partial(annotate, request.scope))
         )
+
+
+@router.post("/cluster/access/login/oidc/session", openapi_extra=describe(TokenResponse))
+async def post_id_token_session_login(
+    env: Cluster,
+    request: Request,
+    login: Annotated[IdTokenSessionRequest, body(IdTokenSessionRequest)],
+) -> JsonResponse:
+    """Exchange an ID token for a session, which is a short-lived token."""
+    from manager.access.oidc.login import start_session_with_id_token  # noqa: PLC0415 - as above
+
+    annotate(request.scope, method="oidc", provider=login.Provider)
+    async with limit_failed_logins(request):
+        response = await start_session_with_id_token(env, login, partial(annotate, request.scope))
+    annotate(request.scope, credential=response.ID[:12])
+    return JsonResponse(response)

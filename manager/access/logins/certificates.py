@@ -47,7 +47,7 @@ async def issue_certificate(
     key = verify_csr(request.CSR.encode())
 
     def change(tx: Transaction) -> LoginResponse:
-        _check_has_policy(tx)
+        check_has_policy(tx)
         login, now_s = authenticate(tx), get_now_s(tx)
         name, expires_s = login.user.Name, compute_expiry(kind, request.TTL, login, now_s)
         certificate = sign_certificate(_get_authority_key(tx), key, name, now_s, expires_s)
@@ -58,7 +58,8 @@ async def issue_certificate(
     return replace(response, Warnings=await wait_for_nodes(env))
 
 
-def _check_has_policy(tx: Transaction) -> None:
+def check_has_policy(tx: Transaction) -> None:
+    """Refuse a login to a cluster without an access policy. Errors: Conflict."""
     if get_access_policy(tx) is None:
         raise Conflict(
             "this cluster has no access policy, so it accepts no logins: an administrator can set "

@@ -75,11 +75,15 @@ async def remove_user(env: ClusterEnv, name: str) -> AccessChangeResponse:
     return await _apply(env, lambda tx: users.remove_user(tx, users.require_user(tx, name)))
 
 
+def generate_token(prefix: str) -> tuple[str, str]:
+    """Return a random token, and its id."""
+    token = prefix + secrets.token_hex(_TOKEN_BYTES)
+    return token, compute_credential_id(token.encode())
+
+
 async def create_token(env: ClusterEnv, caller: Caller, spec: TokenSpec) -> TokenResponse:
     """Return a new token, and store its digest. Errors: as `add_token`."""
-    prefix = ONE_TIME_TOKEN_PREFIX if spec.OneTime else TOKEN_PREFIX
-    token = prefix + secrets.token_hex(_TOKEN_BYTES)
-    token_id = compute_credential_id(token.encode())
+    token, token_id = generate_token(ONE_TIME_TOKEN_PREFIX if spec.OneTime else TOKEN_PREFIX)
     credential, user = await env.store.update(lambda tx: add_token(tx, caller, spec, token_id))
     if get_access_policy(env.store.view()) is None:
         warnings = [_NO_POLICY_WARNING]

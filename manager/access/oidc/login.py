@@ -1,28 +1,37 @@
-"""List the providers, and exchange an ID token for a certificate."""
+"""List the providers, and exchange an ID token for a certificate or a session."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
+from typing import TypeVar
 
 from msgspec.structs import replace
 
-from api.errors import Conflict, NotFound
-from api.oidc import derive_nonce
+from api.errors import Conflict, InvalidArgument, NotFound
+from api.oidc import derive_nonce, derive_session_nonce
 from api.types.access import AccessPolicy
-from api.types.logins import IdTokenLoginRequest, LoginResponse
+from api.types.logins import (
+    IdTokenLoginRequest,
+    IdTokenSessionRequest,
+    LoginResponse,
+    TokenResponse,
+)
 from api.types.providers import LoginProvider, Provider
 from manager.access.core.state import get_access_policy
 from manager.access.logins.certificates import issue_certificate
 from manager.access.logins.core.credentials import Login, get_now_s
+from manager.access.logins.sessions import issue_session
 from manager.access.oidc.core.claims import derive_user
 from manager.access.oidc.core.providers import describe_provider, get_lifetime_s
-from manager.access.oidc.core.tokens import verify_nonce
+from manager.access.oidc.core.tokens import IdToken, verify_nonce
 from manager.access.oidc.core.users import UserRefused, admit_user, record_refused_login
 from manager.access.propagation import wait_for_nodes
 from manager.cluster.env import ClusterEnv
 from manager.core.store.transaction import Transaction
 from process.printable import sanitize_line
+
+T = TypeVar("T")
 
 
 def list_providers(env: ClusterEnv) -> list[LoginProvider]:
@@ -40,10 +49,35 @@ async def log_in_with_id_token(
     """
     provider = _require_provider(get_access_policy(env.store.view()), request.Provider)
     token = await env.id_tokens.verify(request.IDToken, provider)
-    subject = sanitize_line(token.claims["sub"])
-    annotate(subject=subject)
+    annotate(subject=_get_subject(token))
     if provider.ClientID:
         verify_nonce(token, derive_nonce(request.CSR), is_required=request.HasNonce)
+    limited = replace(request, TTL=request.TTL or get_lifetime_s(provider))
+    return await _admit(env, provider, token, annotate, partial(issue_certificate, env, limited))
+
+
+async def start_session_with_id_token(
+    env: ClusterEnv, request: IdTokenSessionRequest, annotate: Callable[..., None]
+) -> TokenResponse:
+    """Return a session for a person's token. Errors: as `log_in_with_id_token`."""
+    provider = _require_provider(get_access_policy(env.store.view()), request.Provider)
+    if not provider.ClientID:
+        raise InvalidArgument(f"the provider {provider.Name} is for CI jobs: use `skep login`")
+    token = await env.id_tokens.verify(request.IDToken, provider)
+    annotate(subject=_get_subject(token))
+    verify_nonce(token, derive_session_nonce(request.Secret), is_required=True)
+    issue = partial(issue_session, env, get_lifetime_s(provider))
+    return await _admit(env, provider, token, annotate, issue)
+
+
+async def _admit(
+    env: ClusterEnv,
+    provider: Provider,
+    token: IdToken,
+    annotate: Callable[..., None],
+    issue: Callable[[Callable[[Transaction], Login]], Awaitable[T]],
+) -> T:
+    """Store the user of a verified token, in the transaction in which `issue` adds a credential."""
     claimed = derive_user(provider, token.claims)
     annotate(user=claimed.name, groups=claimed.groups)
     lifetime_s = get_lifetime_s(provider)
@@ -53,15 +87,18 @@ async def log_in_with_id_token(
         if policy is None or provider not in policy.Providers:
             raise Conflict(f"the provider {provider.Name} changed during the login: try again")
         user = admit_user(tx, policy, claimed, token)
-        return Login(user, f"login as {subject}", get_now_s(tx) + lifetime_s)
+        return Login(user, f"login as {_get_subject(token)}", get_now_s(tx) + lifetime_s)
 
     try:
-        limited = replace(request, TTL=request.TTL or lifetime_s)
-        return await issue_certificate(env, limited, authenticate)
+        return await issue(authenticate)
     except UserRefused:
         if await env.store.update(partial(record_refused_login, claimed=claimed, token=token)):
             await wait_for_nodes(env)
         raise
+
+
+def _get_subject(token: IdToken) -> str:
+    return sanitize_line(token.claims["sub"])
 
 
 def _require_provider(policy: AccessPolicy | None, name: str) -> Provider:

@@ -15,12 +15,14 @@ from manager.core.store.transaction import Transaction
 
 MAX_TOKENS_PER_USER: Final = 100
 MAX_CERTIFICATES_PER_USER: Final = 200
+MAX_SESSIONS_PER_USER: Final = 50
 MAX_CREDENTIALS: Final = 20_000
 MAX_DESCRIPTION_CHARS: Final = 200
 
 NS_PER_S: Final = 1_000_000_000
 _HOUR_S: Final = 3600
 _DAY_S: Final = 24 * _HOUR_S
+_TOKEN_KINDS: Final = (CredentialKind.TOKEN, CredentialKind.ONE_TIME_TOKEN)
 
 
 class Lifetimes(Struct, frozen=True):
@@ -33,6 +35,7 @@ class Lifetimes(Struct, frozen=True):
 
 LIFETIMES: Final[Mapping[CredentialKind, Lifetimes]] = {
     CredentialKind.CERTIFICATE: Lifetimes(12 * _HOUR_S, _DAY_S, "24 hours"),
+    CredentialKind.SESSION: Lifetimes(12 * _HOUR_S, _DAY_S, "24 hours"),
     CredentialKind.TOKEN: Lifetimes(30 * _DAY_S, 365 * _DAY_S, "365 days"),
     CredentialKind.ONE_TIME_TOKEN: Lifetimes(_DAY_S, 7 * _DAY_S, "7 days"),
 }
@@ -89,7 +92,7 @@ def find_valid_credential(tx: Transaction, credential_id: str) -> tuple[Credenti
 def redeem_token(tx: Transaction, token_id: str) -> Login:
     """Return a token's login, and use up a one-time token. Errors: Unauthenticated."""
     found = find_valid_credential(tx, token_id)
-    if found is None or found[0].Kind is CredentialKind.CERTIFICATE:
+    if found is None or found[0].Kind not in _TOKEN_KINDS:
         raise Unauthenticated(
             "the token is used, revoked, expired or unknown: ask an administrator for a new one"
         )
@@ -135,16 +138,17 @@ def remove_credentials(tx: Transaction, credentials: Iterable[Credential]) -> No
 
 
 def _make_room(tx: Transaction, kind: CredentialKind, login: Login) -> None:
-    """Enforce the limits. At a user's limit, a login revokes the oldest certificate."""
+    """Enforce the limits. At a user's limit, a login revokes the oldest of its kind."""
     user, now_s = login.user, get_now_s(tx)
     credentials = list_credentials(tx, user.ID)
     remove_credentials(tx, (c for c in credentials if c.Expires <= now_s))
     valid = [c for c in credentials if c.Expires > now_s]
-    certificates = [c for c in valid if c.Kind is CredentialKind.CERTIFICATE]
-    if kind is CredentialKind.CERTIFICATE:
-        if len(certificates) >= MAX_CERTIFICATES_PER_USER:
-            _revoke_oldest(tx, certificates, login)
-    elif len(valid) - len(certificates) >= MAX_TOKENS_PER_USER:
+    if kind not in _TOKEN_KINDS:
+        is_session = kind is CredentialKind.SESSION
+        same_kind = [c for c in valid if c.Kind is kind]
+        if len(same_kind) >= (MAX_SESSIONS_PER_USER if is_session else MAX_CERTIFICATES_PER_USER):
+            _revoke_oldest(tx, same_kind, login)
+    elif sum(c.Kind in _TOKEN_KINDS for c in valid) >= MAX_TOKENS_PER_USER:
         raise Conflict(
             f"{user.Name} has {MAX_TOKENS_PER_USER} tokens, which is the limit: remove one with "
             "`skep token rm`"
@@ -156,15 +160,15 @@ def _make_room(tx: Transaction, kind: CredentialKind, login: Login) -> None:
         )
 
 
-def _revoke_oldest(tx: Transaction, certificates: list[Credential], login: Login) -> None:
-    """Revoke the oldest certificate that the login does not descend from. Errors: Conflict."""
+def _revoke_oldest(tx: Transaction, credentials: list[Credential], login: Login) -> None:
+    """Revoke the oldest credential that the login does not descend from. Errors: Conflict."""
     ancestors, parent_id = set(), login.parent_id
     while (parent := tx.credentials.get(parent_id)) is not None:
         ancestors.add(parent_id)
         parent_id = parent.credential.ParentID
-    oldest = next((c for c in certificates if c.ID not in ancestors), None)
+    oldest = next((c for c in credentials if c.ID not in ancestors), None)
     if oldest is None:
         raise Conflict(
-            f"{login.user.Name} has {len(certificates)} certificates, which is the limit"
+            f"{login.user.Name} has {len(credentials)} {credentials[0].Kind}s, which is the limit"
         )
     revoke_credential(tx, oldest)

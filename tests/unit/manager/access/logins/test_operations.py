@@ -10,7 +10,14 @@ import pytest
 from api.access.credentials import compute_credential_id
 from api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from api.types.access import AccessPolicy, Grant, User
-from api.types.logins import GroupChange, TokenLoginRequest, TokenResponse, TokenSpec, UserSpec
+from api.types.logins import (
+    GroupChange,
+    SessionRequest,
+    TokenLoginRequest,
+    TokenResponse,
+    TokenSpec,
+    UserSpec,
+)
 from manager.access.core.state import get_access_policy
 from manager.access.logins import operations
 from manager.access.logins.certificates import log_in_with_token
@@ -18,6 +25,7 @@ from manager.access.logins.core import credentials, users
 from manager.access.logins.core.events import to_user_event
 from manager.access.logins.core.tokens import Caller
 from manager.access.logins.loop import remove_expired_credentials
+from manager.access.logins.sessions import start_session_with_token
 from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.core.store.tables import USERS
 from manager.core.store.watch import WatchFilter
@@ -300,3 +308,46 @@ async def test_loop_removes_only_expired_credentials(cluster) -> None:
     )
 
     assert valid.ID in cluster.store.view().credentials
+
+
+async def start_session(cluster: SmallCluster, token: TokenResponse) -> TokenResponse:
+    return await start_session_with_token(cluster.env, SessionRequest(Token=token.Token))
+
+
+async def test_session_uses_up_a_one_time_token_and_cannot_be_renewed(cluster) -> None:
+    session = await start_session(cluster, await create_token(cluster, User="alice", OneTime=True))
+
+    with pytest.raises(Unauthenticated):
+        await start_session(cluster, session)
+    with pytest.raises(Unauthenticated):
+        await redeem(cluster, session.Token)
+
+    assert (session.Expires, list_ids(cluster)) == (NOW_S + 12 * HOUR_S, {session.ID})
+
+
+async def test_session_expires_and_is_revoked_with_its_token(cluster) -> None:
+    token = await create_token(cluster, User="alice", TTL=60)
+    session = await start_session(cluster, token)
+
+    await operations.revoke(cluster.env, ROOT, token.ID)
+
+    assert (session.Expires, list_ids(cluster)) == (token.Expires, set())
+
+
+async def test_sessions_displace_only_older_sessions(cluster, monkeypatch) -> None:
+    monkeypatch.setattr(credentials, "MAX_SESSIONS_PER_USER", 2)
+    monkeypatch.setattr(credentials, "MAX_TOKENS_PER_USER", 2)
+    certificate, token = await log_in(cluster), await create_token(cluster, User="alice")
+
+    sessions = []
+    for _ in range(3):
+        cluster.now_ns += 1
+        sessions.append((await start_session(cluster, token)).ID)
+    second_token = await create_token(cluster, User="alice")
+
+    assert list_ids(cluster) == {
+        certificate.credential_id,
+        token.ID,
+        second_token.ID,
+        *sessions[1:],
+    }

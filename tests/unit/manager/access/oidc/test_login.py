@@ -8,13 +8,18 @@ import pytest
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
-from api.oidc import derive_nonce
+from api.oidc import derive_nonce, derive_session_nonce
 from api.types.access import AccessPolicy, Grant, User
-from api.types.logins import IdTokenLoginRequest, LoginResponse
+from api.types.logins import (
+    IdTokenLoginRequest,
+    IdTokenSessionRequest,
+    LoginResponse,
+    TokenResponse,
+)
 from api.types.providers import JobRule, Provider
 from client.login.keys import create_key_and_request
 from manager.access.logins.operations import remove_user
-from manager.access.oidc.login import log_in_with_id_token
+from manager.access.oidc.login import log_in_with_id_token, start_session_with_id_token
 from manager.access.policy import Requester, apply_policy
 from tests.fakes.id_tokens import KEYCLOAK, build_github_claims
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster
@@ -206,3 +211,31 @@ async def test_policy_removes_the_users_that_it_no_longer_provides_for(
     assert change.Warnings[0].endswith(f"whose provider or rule it lacks: {removed}")
     assert [user.Name for user in list_users(cluster)] == [kept]
     assert len(cluster.store.view().credentials) == 1
+
+
+async def start_session(
+    cluster: SmallCluster, token: str, secret: str, provider: str = "corp"
+) -> TokenResponse:
+    request = IdTokenSessionRequest(Provider=provider, IDToken=token, Secret=secret)
+    return await start_session_with_id_token(cluster.env, request, lambda **_: None)
+
+
+async def test_id_token_starts_one_session_with_the_providers_lifetime(cluster) -> None:
+    token = cluster.id_tokens.sign(KEYCLOAK | {"nonce": derive_session_nonce("secret")})
+
+    session = await start_session(cluster, token, "secret")
+
+    assert (session.User, session.Expires) == ("corp:alice", NOW_NS // 10**9 + 8 * 3600)
+    with pytest.raises(Unauthenticated, match="already been used"):
+        await start_session(cluster, token, "secret")
+
+
+@pytest.mark.parametrize("claims", [{}, {"nonce": derive_nonce(CSR)}], ids=["none", "certificate"])
+async def test_session_needs_its_own_nonce(cluster: SmallCluster, claims: dict) -> None:
+    with pytest.raises(Unauthenticated, match="another login"):
+        await start_session(cluster, cluster.id_tokens.sign(KEYCLOAK | claims), CSR)
+
+
+async def test_job_gets_no_session(cluster: SmallCluster) -> None:
+    with pytest.raises(InvalidArgument, match="for CI jobs"):
+        await start_session(cluster, "token", "secret", "ci")

@@ -1,0 +1,51 @@
+"""Log in a client that cannot use a certificate, such as a browser: it gets a short-lived token."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from msgspec.structs import replace
+
+from api.access.credentials import TOKEN_PREFIX, compute_credential_id
+from api.types.access import CredentialKind
+from api.types.logins import SessionRequest, TokenResponse
+from manager.access.logins.certificates import check_has_policy
+from manager.access.logins.core.credentials import (
+    Login,
+    add_credential,
+    compute_expiry,
+    get_now_s,
+    redeem_token,
+)
+from manager.access.logins.operations import generate_token
+from manager.access.propagation import wait_for_nodes
+from manager.cluster.env import ClusterEnv
+from manager.core.store.transaction import Transaction
+
+
+async def start_session_with_token(env: ClusterEnv, request: SessionRequest) -> TokenResponse:
+    """Return a session for the user of a token. Errors: as `issue_session`."""
+    token_id = compute_credential_id(request.Token.encode())
+    return await issue_session(env, 0, partial(redeem_token, token_id=token_id))
+
+
+async def issue_session(
+    env: ClusterEnv, ttl_s: int, authenticate: Callable[[Transaction], Login]
+) -> TokenResponse:
+    """Return a session for the user that `authenticate` returns, once all nodes accept it.
+
+    Errors:  those of `authenticate`; Conflict without a policy, or at a limit.
+    """
+    kind = CredentialKind.SESSION
+    token, token_id = generate_token(TOKEN_PREFIX)
+
+    def change(tx: Transaction) -> TokenResponse:
+        check_has_policy(tx)
+        login = authenticate(tx)
+        expires_s = compute_expiry(kind, ttl_s, login, get_now_s(tx))
+        add_credential(tx, token_id, kind, login, expires_s)
+        return TokenResponse(ID=token_id, Token=token, User=login.user.Name, Expires=expires_s)
+
+    response = await env.store.update(change)
+    return replace(response, Warnings=await wait_for_nodes(env))
