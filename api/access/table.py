@@ -115,6 +115,7 @@ SKEP_OPERATIONS: Final = (
     Operation("RolloutList", "GET /cluster/rollouts", "list", "rollout", MANAGER_LOCAL, reach=FILTERED),
     Operation("RolloutInspect", "GET /services/{id}/rollout", "inspect", "rollout", LEADER_IF_REACHABLE, reach=TARGET),
     Operation("RolloutHistory", "GET /services/{id}/rollouts", "inspect", "rollout", LEADER_IF_REACHABLE, reach=TARGET),
+    Operation("RolloutSeries", "GET /services/{id}/rollout/series", "inspect", "rollout", LEADER, reach=TARGET),
     Operation("RolloutControl", "POST /services/{id}/rollout/{verb}", "control", "rollout", LEADER, reach=TARGET),
 
     Operation("StackList", "GET /stacks", "list", "stack", MANAGER, reach=FILTERED),

@@ -91,3 +91,28 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
     NotificationError: str = ""
     Sides: list[RolloutSide] = field(default_factory=list)
     Checks: list[RolloutCheck] = field(default_factory=list)
+
+
+class SideSeries(Struct, frozen=True, kw_only=True):
+    """One side's traffic in the interval before each sample; null where nothing was measured."""
+
+    PerSecond: list[float | None]
+    ErrorPercent: list[float | None]
+    P50Ms: list[float | None]
+    P99Ms: list[float | None]
+
+
+class RolloutSeries(Struct, frozen=True, kw_only=True):
+    """The traffic of a service's last rollout over time. All lists have the length of Times.
+
+    Unit: `requests` or `connections`.
+    Times: in seconds since the epoch.
+    WantedShare, MeasuredShare: of the canary, in percent.
+    """
+
+    Unit: str
+    Times: list[float]
+    WantedShare: list[int]
+    MeasuredShare: list[float | None]
+    Stable: SideSeries
+    Canary: SideSeries

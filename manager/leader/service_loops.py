@@ -26,7 +26,7 @@ from manager.loops.analyse import AnalysisLoop
 from manager.loops.analyse_connections import ConnectionAnalysisLoop
 from manager.loops.cron_jobs import CronJobLoop
 from manager.loops.enforce_constraints import ConstraintEnforcerLoop
-from manager.loops.on_demand import run_on_demand
+from manager.loops.on_demand import run_on_demand, wait_for_object
 from manager.loops.orchestrate import OrchestrateLoop
 from manager.loops.orphans import OrphanLoop
 from manager.loops.reap import ReapLoop
@@ -44,6 +44,7 @@ from process.lazy_imports import lazy_imports, load
 
 with lazy_imports():
     from manager.access.logins import loop as credential_loop
+    from manager.rollout_series import loop as series_loop
     from manager.secrets.generate import loop as renewal_loop
     from manager.stacks import loop as stack_loop
 
@@ -111,9 +112,20 @@ def create_service_loops(
         "requests": RequestAnalysisLoop(store, clock, reports).run,
         "connections": ConnectionAnalysisLoop(store, clock, now_ns, connections, check_results).run,
         "results": RolloutResultLoop(store, clock, monitor).run,
+        "rollout_series": partial(record_rollout_series, store, clock, now_ns, monitor),
         "analysis": AnalysisLoop(store, clock, metrics_provider, connections, check_results).run,
         "notifications": NotificationLoop(store, clock, metrics_provider).run,
     }
+
+
+async def record_rollout_series(
+    store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int], monitor: RolloutMonitor
+) -> None:
+    """Wait for an active rollout, and record the traffic of rollouts from then on."""
+    inherited = {(rollout.id, rollout.canary) for rollout in store.view().rollouts}
+    await wait_for_object(store, ROLLOUTS, lambda rollout: not rollout.is_finished)
+    await load(series_loop)
+    await series_loop.SeriesLoop(store, clock, now_ns, monitor, inherited).run()
 
 
 async def _run_stacks(store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int]) -> None:

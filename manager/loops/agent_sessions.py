@@ -102,7 +102,7 @@ class AgentSessions:
         self._on_end: dict[str, list[Callable[[SkepError], None]]] = {}
         self._feeds: dict[str, _SessionFeed] = {}
         self._cluster_info_cache: tuple[object, ClusterSessionInfo] | None = None
-        self.connections = ConnectionReports()
+        self.connections = ConnectionReports(lambda: self.period_s)
         self.stats = StatsStore(clock.now_s(), lambda: self.period_s)
 
     def __len__(self) -> int:

@@ -9,9 +9,10 @@ from api.errors import InvalidArgument
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
 from api.http.principals import get_principal
-from api.types.rollouts import RolloutResult, RolloutStatus
+from api.types.rollouts import RolloutResult, RolloutSeries, RolloutStatus
 from manager.cluster.services.rollout import (
     control_rollout,
+    get_rollout_series,
     inspect_rollout,
     list_rollout_results,
     list_rollouts,
@@ -37,6 +38,12 @@ async def get_rollout(request: Request, ref: str, env: Cluster) -> JsonResponse:
     """Show a service's last rollout."""
     is_stale = request.scope["state"].get(IS_STALE_KEY, False)
     return JsonResponse(replace(inspect_rollout(env, ref), IsStale=is_stale))
+
+
+@router.get("/services/{ref}/rollout/series", openapi_extra=describe(RolloutSeries))
+async def get_series(ref: str, env: Cluster) -> JsonResponse:
+    """Show the traffic of a service's last rollout over time."""
+    return JsonResponse(get_rollout_series(env, ref))
 
 
 @router.get("/services/{ref}/rollouts", openapi_extra=describe(list[RolloutResult]))

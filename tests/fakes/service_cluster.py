@@ -28,6 +28,7 @@ from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
 from manager.gateway.record_results import RolloutResultLoop
+from manager.leader.service_loops import record_rollout_series
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
@@ -185,6 +186,7 @@ class ServiceCluster:
                 store, clock, store.now_ns, self.sessions.connections, self.board
             ).run,
             RolloutResultLoop(store, clock, monitor).run,
+            lambda: record_rollout_series(store, clock, store.now_ns, monitor),
             NotificationLoop(store, clock, self.metrics_provider).run,
             AnalysisLoop(
                 store, clock, self.metrics_provider, self.sessions.connections, self.board

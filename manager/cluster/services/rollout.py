@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from api.access.principal import Principal
 from api.errors import Conflict, NotFound
-from api.types.rollouts import RolloutResult, RolloutStatus, RolloutStep
+from api.types.rollouts import RolloutResult, RolloutSeries, RolloutStatus, RolloutStep, SideSeries
 from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
@@ -32,6 +32,7 @@ from manager.core.rollout.reasons import is_halted
 from manager.core.rollout.smoke import check_smoke_test_passed
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from manager.gateway.core.labels import PORT
 from manager.gateway.core.monitor import get_rollout_metrics
 from process.times import to_api_time
 
@@ -67,6 +68,24 @@ def list_rollout_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
         metrics = get_rollout_metrics(view, rollout, env.rollout_monitor())
         results[0] = replace(results[0], Sides=metrics.sides, Checks=metrics.checks)
     return results
+
+
+def get_rollout_series(env: ClusterEnv, ref: str) -> RolloutSeries:
+    """Return the traffic of a service's last rollout; no points if this manager has recorded none.
+
+    Errors:  NoSuchService.
+    """
+    view, monitor = env.store.view(), env.rollout_monitor()
+    service = resolve_service(view.services, ref)
+    rollout = view.rollouts.get(service.id)
+    recorder = None if monitor is None else monitor.series.get(service.id)
+    if rollout is not None and recorder is not None and recorder.revision == rollout.canary:
+        return recorder.to_api()
+    unit = "requests" if PORT in service.spec.Labels else "connections"
+    side = SideSeries(PerSecond=[], ErrorPercent=[], P50Ms=[], P99Ms=[])
+    return RolloutSeries(
+        Unit=unit, Times=[], WantedShare=[], MeasuredShare=[], Stable=side, Canary=side
+    )
 
 
 async def control_rollout(

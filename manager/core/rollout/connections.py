@@ -6,7 +6,7 @@ leader. The *sides* of a rollout are its canary and stable tasks; the *share* is
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from msgspec import Struct
@@ -40,9 +40,13 @@ class ConnectionReports:
     services:  the ids of the services whose connections are counted.
     verdicts:  the latest verdict on each rollout, by service id.
     totals:    the connection totals of each rollout, by service id and canary revision.
+    on_report: called with a node's id, its counts, and its previous counts.
+    get_period_s: returns the time between a node's reports.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, get_period_s: Callable[[], float] = float) -> None:
+        self.get_period_s = get_period_s
+        self.on_report: Callable[[str, ConnectionCounts, ConnectionCounts], None] = lambda *_: None
         self.services: tuple[str, ...] = ()
         self.nodes: dict[str, ConnectionCounts] = {}
         self.nodes_without_counts: set[str] = set()
@@ -59,6 +63,7 @@ class ConnectionReports:
             self.nodes.pop(node_id, None)
         else:
             self.nodes_without_counts.discard(node_id)
+            self.on_report(node_id, counts, self.nodes.get(node_id, counts))
             self.nodes[node_id] = counts
 
     def get_counts(self, tasks: Collection[str]) -> dict[CountKey, ConnectionCount]:

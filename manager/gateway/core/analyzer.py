@@ -8,7 +8,7 @@ routed by a header, cookie or preview host instead of by weight.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from api.types.gateway import SideRequestCount
@@ -31,11 +31,14 @@ class RequestAnalyzer:
 
     Only requests of the current period are evaluated, so an earlier failure does not count again
     after a user resumes the rollout. A new leader starts from the counts of the current period.
+
+    on_increase: called after each report with the node's id and its increase in each period.
     """
 
     def __init__(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
         self.counter = RequestCounter()
         self.rollout = rollout
+        self.on_increase: Callable[[str, Iterable[RolloutRequestCounts]], None] = lambda *_: None
         self._labels = labels
         self._criteria = read_criteria(labels)
         self._first_request_ns: int | None = None
@@ -63,9 +66,9 @@ class RequestAnalyzer:
         `instance` identifies one run of the node's proxy, whose counters start at zero.
         """
         rollout_counts = [entry for entry in counts if is_period_of(self.rollout, entry.period)]
-        batch = self.counter.add(node_id, instance, rollout_counts).get(
-            current_period(self.rollout)
-        )
+        batches = self.counter.add(node_id, instance, rollout_counts)
+        self.on_increase(node_id, batches.values())
+        batch = batches.get(current_period(self.rollout))
         if batch is None or self._list_failing_checks():
             return
         canary = batch.canary + batch.matched_canary

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections.abc import Sequence
 from itertools import accumulate, zip_longest
 
 from api.types.gateway import LATENCY_BOUNDS_MS, RequestCount
@@ -38,11 +39,16 @@ def quantile_bound_ms(count: RequestCount, quantile: float) -> int:
 
 def quantile_ms(count: RequestCount, quantile: float) -> float | None:
     """Estimate a quantile by interpolation in its bucket; None without responses."""
-    rank = quantile * count_responses(count)
+    return interpolate_quantile_ms(count.latencies, quantile)
+
+
+def interpolate_quantile_ms(latencies: Sequence[float], quantile: float) -> float | None:
+    """Estimate a quantile from the number of responses in each bucket."""
+    rank = quantile * sum(latencies)
     if not rank:
         return None
     lower_ms = 0
-    for upper_ms, responses in zip(LATENCY_BOUNDS_MS, count.latencies, strict=False):
+    for upper_ms, responses in zip(LATENCY_BOUNDS_MS, latencies, strict=False):
         if rank <= responses:
             return round(lower_ms + (upper_ms - lower_ms) * rank / responses, 1)
         rank, lower_ms = rank - responses, upper_ms

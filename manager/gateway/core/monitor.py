@@ -6,8 +6,8 @@ A side is either the stable or the canary tasks. Its share is its percentage of 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
-from typing import Final, NamedTuple
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from api.types.gateway import RequestCount, Side
 from api.types.rollouts import RolloutCheck, RolloutSide
@@ -23,6 +23,9 @@ from manager.gateway.core.histogram import quantile_ms
 from manager.gateway.core.reports import GatewayReports
 from manager.gateway.core.split import current_period
 
+if TYPE_CHECKING:
+    from manager.rollout_series.core.recorder import SeriesRecorder
+
 _PERCENT: Final = 100
 
 
@@ -35,11 +38,12 @@ class RolloutMetrics(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class RolloutMonitor:
-    """The rollout metrics that the leader has collected in its term."""
+    """The rollout metrics that the leader has collected in its term. `series` is by service id."""
 
     reports: GatewayReports
     connections: ConnectionReports
     check_results: CheckResultCache
+    series: dict[str, SeriesRecorder] = field(default_factory=dict)
 
     def measure(self, view: View, rollout: Rollout) -> RolloutMetrics:
         """Return a rollout's current metrics, or its final metrics if it has just ended."""

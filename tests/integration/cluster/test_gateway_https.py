@@ -121,6 +121,9 @@ def test_analysis_aborts_a_bad_canary_and_a_follower_reports_its_metrics(swarm, 
     bad, replaced = json.loads(follower.skep("rollout", "history", "--json", "web"))
     assert (bad["NewImage"], bad["Checks"][0]["State"]) == ("web:bad", "failing")
     assert bad["Sides"][1]["Errors"] == bad["Sides"][1]["Requests"] >= 5
+    series = follower.get("/services/web/rollout/series")
+    assert (series["Unit"], series["WantedShare"][-1]) == ("requests", 20)
+    assert {*series["Canary"]["ErrorPercent"]} - {None} == {100}
     assert replaced["Reason"] == "another update replaced it"
     assert replaced["Sides"][1]["Requests"] == tally.versions["2"]
     assert "(web:1) to 3 (web:bad)" in follower.skep("rollout", "history", "web")

@@ -1,0 +1,1 @@
+"""Turn the reports of nodes into time series, without I/O."""
