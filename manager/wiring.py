@@ -86,6 +86,7 @@ with lazy_imports():
         secrets_and_configs,
         stacks,
         stats,
+        summaries,
         traefik,
         trust,
     )
@@ -103,7 +104,7 @@ LAZY_ROUTES: LazyRoutes = {
     health: ("/health/*", "/metrics"),
     identity: ("/cluster/identity/*", "/.well-known/*"),
     logins: ("/cluster/access/*",),
-    logs: ("/*/logs",),
+    logs: ("/*/logs", "/services/*/log-lines"),
     openapi: ("/openapi.json",),
     overview: ("/cluster/overview",),
     providers: ("/cluster/access/login/*",),
@@ -112,6 +113,7 @@ LAZY_ROUTES: LazyRoutes = {
     secrets_and_configs: ("/secrets*", "/configs*"),
     stacks: ("/stacks*",),
     stats: ("/cluster/stats/*",),
+    summaries: ("/cluster/summary*",),
     traefik: ("/cluster/traefik",),
     trust: ("/cluster/trust*",),
 }

@@ -55,6 +55,13 @@ SKEP_OPERATIONS: Final = (
     Operation("JsonWebKeySet", "GET /.well-known/jwks.json", "inspect", "system", HEALTH_PORT | METRICS_PORT, reach=PUBLIC),
     Operation("OpenIdConfiguration", "GET /.well-known/openid-configuration", "inspect", "system", HEALTH_PORT | METRICS_PORT, reach=PUBLIC),
 
+    Operation("ClusterSummary", "GET /cluster/summary", "inspect", "cluster", LEADER_IF_REACHABLE, reach=FILTERED),
+    Operation("StackSummaryList", "GET /cluster/summary/stacks", "list", "stack", MANAGER, reach=FILTERED),
+    Operation("ServiceSummaryList", "GET /cluster/summary/services", "list", "service", MANAGER, reach=FILTERED),
+    Operation("TaskSummaryList", "GET /cluster/summary/tasks", "list", "task", MANAGER, reach=FILTERED),
+    Operation("NodeSummaryList", "GET /cluster/summary/nodes", "list", "node", MANAGER, reach=FILTERED),
+    Operation("SecretSummaryList", "GET /cluster/summary/secrets", "list", "secret", MANAGER, reach=FILTERED),
+
     Operation("NodeStatsList", "GET /cluster/stats/nodes", "list", "node", LEADER, reach=FILTERED),
     Operation("ServiceStatsList", "GET /cluster/stats/services", "list", "service", LEADER, reach=FILTERED),
     Operation("TaskStatsList", "GET /cluster/stats/tasks", "list", "task", LEADER, reach=FILTERED),
@@ -69,6 +76,7 @@ SKEP_OPERATIONS: Final = (
     Operation("NodeDrainInspect", "GET /nodes/{id}/drain", "inspect", "node", MANAGER, reach=CLUSTER),
     Operation("ContainerPortForward", "POST /containers/{id:path}/port-forward", "exec", "container", ANY_NODE, HIJACK, reach=TARGET),
 
+    Operation("ServiceLogLines", "GET /services/{id}/log-lines", "logs", "service", MANAGER, STREAM, reach=TARGET),
     Operation("RevisionList", "GET /services/{id}/revisions", "inspect", "service", MANAGER, reach=TARGET),
     Operation("RevisionRollback", "POST /services/{id}/revisions/{number}", "update", "service", LEADER, reach=TARGET),
 

@@ -20,11 +20,17 @@ from manager.cluster.logs.read import (
 )
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
-from manager.stacks.logs import read_stack_logs
+from manager.stacks.logs import read_service_lines, read_stack_logs
 
 router = APIRouter()
 
 _JSON_LINES = "application/x-ndjson"
+_LINES_QUERY = {
+    "follow": (bool, "Keep the stream open for new lines, also of new tasks."),
+    "since": (str, "The earliest time: a Unix timestamp, or RFC 3339."),
+    "tail": (str, "The number of lines from the end of each task's log, or `all`."),
+    "search": (str, "Only lines with this text, in any case, among those that `tail` selects."),
+}
 
 
 @router.get("/services/{ref}/logs")
@@ -46,15 +52,29 @@ async def get_task_logs(request: Request, ref: str, query: Query, env: Cluster) 
         media_type=_JSON_LINES,
         query={
             "service": (str, "Only this service, with or without the stack's prefix. Repeatable."),
-            "follow": (bool, "Keep the stream open for new lines, also of new tasks."),
-            "since": (str, "The earliest time: a Unix timestamp, or RFC 3339."),
-            "tail": (str, "The number of lines from the end of each task's log, or `all`."),
+            **_LINES_QUERY,
         },
     ),
 )
 async def get_stack_logs(name: str, query: Query, env: Cluster) -> Response:
     """Stream the lines of a stack's services in order of time."""
-    lines = read_stack_logs(env, name, query.texts("service"), _parse_options(query))
+    options, search = _parse_options(query), query.text("search")
+    lines = read_stack_logs(env, name, query.texts("service"), options, search)
+    return StreamResponse(lines, media_type=_JSON_LINES)
+
+
+@router.get(
+    "/services/{ref}/log-lines",
+    openapi_extra=describe(
+        StackLogLine,
+        media_type=_JSON_LINES,
+        query={"task": (str, "Only the task with this id."), **_LINES_QUERY},
+    ),
+)
+async def get_service_log_lines(ref: str, query: Query, env: Cluster) -> Response:
+    """Stream the lines of a service's tasks in order of time."""
+    options, search = _parse_options(query), query.text("search")
+    lines = read_service_lines(env, ref, query.text("task"), options, search)
     return StreamResponse(lines, media_type=_JSON_LINES)
 
 

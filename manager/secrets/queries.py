@@ -27,7 +27,7 @@ _NAMES_PER_YIELD: Final = 50
 def list_history(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list[HistoryEntry]:
     """Return the versions of a name, newest first. Errors: a NotFound subclass, AmbiguousRef."""
     view = env.store.view()
-    versions = _resolve_versions(view, kind, ref)
+    versions = resolve_versions(view, kind, ref)
     users: dict[str, set[str]] = {version.id: set() for version in versions}
     for use in list_uses(view, versions, collect_label_uses(view)):
         users[use.ID].add(use.Service)
@@ -59,7 +59,7 @@ def list_history(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list
 def list_usage(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list[VersionUse]:
     """Return the uses of all versions of a name. Errors: a NotFound subclass, AmbiguousRef."""
     view = env.store.view()
-    return list_uses(view, _resolve_versions(view, kind, ref), collect_label_uses(view))
+    return list_uses(view, resolve_versions(view, kind, ref), collect_label_uses(view))
 
 
 async def list_all_usage(env: ClusterEnv, kind: SecretOrConfigKind[T]) -> list[VersionUse]:
@@ -79,14 +79,14 @@ def inspect_rotation(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> 
     """Return how far one version has come. Errors: a NotFound subclass, AmbiguousRef."""
     view = env.store.view()
     version = resolve(kind.table, view.rows(kind.table), ref)
-    other_ids = {other.id for other in _resolve_versions(view, kind, ref)} - {version.id}
+    other_ids = {other.id for other in resolve_versions(view, kind, ref)} - {version.id}
     return RotationStatus(
         IsCurrent=not is_older_version(version),
         Services=assess_rotation(view, version.id, other_ids, env.store.now_ns()),
     )
 
 
-def _resolve_versions(view: View, kind: SecretOrConfigKind[T], ref: str) -> list[T]:
+def resolve_versions(view: View, kind: SecretOrConfigKind[T], ref: str) -> list[T]:
     """Return all versions of a name, even if its current version has been removed."""
     rows = view.rows(kind.table)
     if rows.find(name=ref) is None and (older := list_versions(rows, ref)):

@@ -1,4 +1,4 @@
-"""`skep stack logs`: the merged log of a stack's services, as JSON lines that name their task."""
+"""The merged log of a stack or a service, as JSON lines that name their task."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from api.errors import NotFound, Unavailable
 from api.frames import Stream
 from api.types.logs import LogOptions, StackLogLine
 from manager.cluster.env import ClusterEnv
+from manager.cluster.services.refs import resolve_service
 from manager.core.logs.lines import TIMESTAMP, MergedLogParser
 from manager.core.logs.selection import LogSelector
 from manager.core.store.query import View
@@ -28,7 +29,7 @@ _ENCODER = msgspec.json.Encoder()
 
 
 def read_stack_logs(
-    env: ClusterEnv, stack: str, names: Sequence[str], options: LogOptions
+    env: ClusterEnv, stack: str, names: Sequence[str], options: LogOptions, search: str = ""
 ) -> AsyncIterator[bytes]:
     """Return the log of the named services of a stack, or of all. Errors: NotFound."""
     ids = {service.spec.Name: service.id for service in list_services(env.store.view(), stack)}
@@ -40,11 +41,33 @@ def read_stack_logs(
         if service_id is None:
             raise NotFound(f"stack {stack} has no service {name}; it has {', '.join(ids)}")
         selected.add(service_id)
+    return _read_lines(env, LogSelector(frozenset(selected)), options, search)
+
+
+def read_service_lines(
+    env: ClusterEnv, ref: str, task_id: str, options: LogOptions, search: str = ""
+) -> AsyncIterator[bytes]:
+    """Return the log of one task of a service, or of all. Errors: NotFound, AmbiguousRef."""
+    view = env.store.view()
+    service = resolve_service(view.services, ref)
+    if not task_id:
+        return _read_lines(env, LogSelector(frozenset({service.id})), options, search)
+    task = view.tasks.get(task_id)
+    if task is None or task.service_id != service.id:
+        raise NotFound(f"service {service.spec.Name} has no task with the id {task_id[:64]}")
+    return _read_lines(env, LogSelector(task_ids=frozenset({task.id})), options, search)
+
+
+def _read_lines(
+    env: ClusterEnv, selector: LogSelector, options: LogOptions, search: str
+) -> AsyncIterator[bytes]:
     options = replace(options, stdout=True, stderr=True, timestamps=True, details=True)
-    return _encode_lines(env, env.logs.read(LogSelector(frozenset(selected)), options))
+    return _encode_lines(env, env.logs.read(selector, options), search.casefold())
 
 
-async def _encode_lines(env: ClusterEnv, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+async def _encode_lines(
+    env: ClusterEnv, chunks: AsyncIterator[bytes], search: str
+) -> AsyncIterator[bytes]:
     parser, line = MergedLogParser(), _EMPTY_LINE
     try:
         async for chunk in chunks:
@@ -54,8 +77,10 @@ async def _encode_lines(env: ClusterEnv, chunks: AsyncIterator[bytes]) -> AsyncI
                 lines = []
                 for stream, text in batch:
                     line = _parse_line(view, origins, line, stream, text)
-                    lines.append(line)
-                yield _ENCODER.encode_lines(lines)
+                    if not search or line.Error or search in line.Text.casefold():
+                        lines.append(line)
+                if lines:
+                    yield _ENCODER.encode_lines(lines)
     except Unavailable as error:
         yield _ENCODER.encode_lines([replace(_EMPTY_LINE, Error=error.message)])
 

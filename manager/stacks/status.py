@@ -42,7 +42,7 @@ def list_stacks(env: ClusterEnv) -> list[StackStatus]:
 def inspect_stack(env: ClusterEnv, stack: str, number: int = 0) -> StackStatus:
     """Return a stack's services, and its revision `number` or else its newest. Errors: NotFound."""
     view = env.store.view()
-    revisions = _require_revisions(view, stack)
+    revisions = require_revisions(view, stack)
     revision = next((r for r in reversed(revisions) if number in (0, r.number)), None)
     if revision is None and number:
         raise NotFound(f"stack {stack} has no revision {number}")
@@ -51,11 +51,12 @@ def inspect_stack(env: ClusterEnv, stack: str, number: int = 0) -> StackStatus:
 
 def list_history(env: ClusterEnv, stack: str) -> list[StackHistoryEntry]:
     """Return a stack's revisions, newest first. Errors: NoSuchStack."""
-    revisions = _require_revisions(env.store.view(), stack)
-    return [_to_history_entry(revision) for revision in reversed(revisions)]
+    revisions = require_revisions(env.store.view(), stack)
+    return [to_history_entry(revision) for revision in reversed(revisions)]
 
 
-def _require_revisions(view: View, stack: str) -> list[StackRevision]:
+def require_revisions(view: View, stack: str) -> list[StackRevision]:
+    """Return a stack's revisions, oldest first. Errors: NoSuchStack."""
     revisions = list_revisions(view, stack)
     if not revisions and not list_services(view, stack):
         raise NoSuchStack(stack)
@@ -77,7 +78,7 @@ def _describe(
     services |= {service.id: service for service in filter(None, map(view.services.get, by_id))}
     return StackStatus(
         Name=stack,
-        Revision=None if revision is None else _to_history_entry(revision),
+        Revision=None if revision is None else to_history_entry(revision),
         Services=[_describe_service(view, s, by_id.get(s.id)) for s in services.values()],
     )
 
@@ -97,7 +98,8 @@ def _describe_service(
     )
 
 
-def _to_history_entry(revision: StackRevision) -> StackHistoryEntry:
+def to_history_entry(revision: StackRevision) -> StackHistoryEntry:
+    """Return a revision in its API form."""
     return StackHistoryEntry(
         Number=revision.number,
         State=revision.state,

@@ -59,13 +59,13 @@ def to_api(
     )
 
 
-def _is_running(task: Task, node: Node | None) -> bool:
+def counts_as_running(task: Task, node: Node | None) -> bool:
     """Return whether a task's desired and actual state are running, on a node that is up."""
     is_desired = task.desired_state <= TaskState.COMPLETE
     return is_desired and task.status.State is TaskState.RUNNING and is_up(node)
 
 
-def _is_desired(task: Task) -> bool:
+def counts_as_desired(task: Task) -> bool:
     """Return whether a global service's task should run, or a global job's task is unfinished."""
     if task.job_iteration is None:
         return task.desired_state is TaskState.RUNNING
@@ -79,7 +79,7 @@ def compute_service_status(
     mode = service.spec.Mode
     job = service.job
     current_tasks = [task for task in tasks if job is None or task.job_iteration == job.iteration]
-    running = sum(_is_running(task, nodes.get(task.node_id)) for task in current_tasks)
+    running = sum(counts_as_running(task, nodes.get(task.node_id)) for task in current_tasks)
     completed = sum(task.status.State is TaskState.COMPLETE for task in current_tasks)
     if mode.Replicated is not None:
         desired = mode.Replicated.Replicas or 0
@@ -87,7 +87,7 @@ def compute_service_status(
         desired = mode.ReplicatedJob.MaxConcurrent or 0
     else:
         desired = sum(
-            _is_desired(task) and is_up(nodes.get(task.node_id)) for task in current_tasks
+            counts_as_desired(task) and is_up(nodes.get(task.node_id)) for task in current_tasks
         )
     return ServiceStatus(
         RunningTasks=running, DesiredTasks=desired, CompletedTasks=0 if job is None else completed

@@ -31,7 +31,7 @@ def to_api(task: StoredTask, view: View, redactor: Redactor) -> Task:
         ServiceID=task.service_id,
         Slot=task.api_slot,
         NodeID=task.node_id,
-        Status=_get_displayed_status(task, view),
+        Status=get_displayed_status(task, view),
         DesiredState=task.desired_state,
         NetworksAttachments=[
             NetworkAttachment(
@@ -53,7 +53,7 @@ def to_api(task: StoredTask, view: View, redactor: Redactor) -> Task:
     )
 
 
-def _get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
+def get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
     """Return the last reported status, but PENDING for a task that is stuck on a down node.
 
     The task may still be running there, but clients would wrongly count it as available. A task

@@ -224,6 +224,10 @@ class View:
         """Return a place for values computed from a table's group; it is emptied by any change."""
         return self._state.tables[table.kind].get_memo(group)
 
+    def list_changed_ids(self, table: Table[T], other: View) -> set[str]:
+        """Return the ids of the objects of any scope that may differ in another view."""
+        return self._state.tables[table.kind].list_changed_ids(other.state.tables[table.kind])
+
     def rows(self, table: Table[T]) -> Rows[T]:
         """Return the objects of one table."""
         source: Any = self._state.tables[table.kind]

@@ -151,6 +151,13 @@ class TableState(Generic[T]):
         with self._history.lock:
             return self._history.memos.get(group, self._number)
 
+    def list_changed_ids(self, other: TableState[T]) -> set[str]:
+        """Return the ids of all objects that differ in another version, and possibly more."""
+        if other._history is not self._history:
+            return {item.id for version in (self, other) for item in version.all()}
+        with self._history.lock:
+            return {*self._list_replaced_ids(), *other._list_replaced_ids()}
+
     def commit(self, writes: Mapping[str, T | None]) -> TableState[T]:
         """Return the next version, with these objects written, or removed if they are None.
 
@@ -172,6 +179,9 @@ class TableState(Generic[T]):
             if history.uncompacted_count >= COMPACT_AFTER_CHANGES:
                 self._compact()
         return newest
+
+    def _list_replaced_ids(self) -> Collection[str]:
+        return () if self._overlay is None else self._catch_up(self._overlay).objects
 
     def _has_key(self, index: str, key: str) -> bool:
         """Return whether any object has a key, without copying a large set of ids."""

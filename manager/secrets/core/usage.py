@@ -81,7 +81,7 @@ def list_uses(view: View, versions: Sequence[T], label_uses: LabelUses) -> list[
     uses += [
         replace(base_uses[id_], Service=service.spec.Name, Use=side)
         for service in list_services_using(view, base_uses)
-        for side, spec in _list_sides(view, service).items()
+        for side, spec in list_sides(view, service).items()
         for id_ in base_uses.keys() & secret_and_config_ids(spec.TaskTemplate)
         if (id_, service.spec.Name, side) not in with_tasks
     ]
@@ -101,7 +101,7 @@ def _iter_task_uses(view: View, base_uses: Mapping[str, VersionUse]) -> Iterator
         side = "service"
         if service is not None:
             if service.id not in sides:
-                sides[service.id] = _list_sides(view, service)
+                sides[service.id] = list_sides(view, service)
             if stable := sides[service.id].get("stable"):
                 side = "canary" if is_canary_task(service, stable, task, node) else "stable"
         is_stopping = task.desired_state > TaskState.COMPLETE
@@ -116,7 +116,8 @@ def _iter_task_uses(view: View, base_uses: Mapping[str, VersionUse]) -> Iterator
             )
 
 
-def _list_sides(view: View, service: Service) -> dict[str, ServiceSpec]:
+def list_sides(view: View, service: Service) -> dict[str, ServiceSpec]:
+    """Return the specs that a service runs: its own, or both sides of its rollout."""
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return {"service": service.spec}

@@ -1,0 +1,1 @@
+"""Order, count and select the objects for summaries. No I/O."""

@@ -1,0 +1,134 @@
+"""Keep each service's tasks sorted and counted, so that a request costs what has changed.
+
+The store's memos do not suffice here: one changed task discards those of its whole service.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from api.types.summaries import TaskSelection
+from manager.core.objects.service import Service
+from manager.core.store.query import View
+from manager.core.store.state import empty_state
+from manager.core.store.tables import NODES, SERVICES, TASKS, T, Table
+from manager.summaries.core.task_entry import (
+    TaskEntry,
+    build_entry,
+    get_node_inputs,
+    get_recency_key,
+    get_service_inputs,
+)
+
+
+class IndexedTasks:
+    """The tasks of one service. `problems` has the latest first; the other lists are by slot."""
+
+    def __init__(self) -> None:
+        self.all: list[TaskEntry] = []
+        self.current: list[TaskEntry] = []
+        self.problems: list[TaskEntry] = []
+        self.running_count = self.desired_count = 0
+        self.reserved_nano_cpus = self.reserved_memory_bytes = 0
+
+    def select(self, selection: TaskSelection) -> list[TaskEntry]:
+        """Return one of the lists."""
+        if selection is TaskSelection.ALL:
+            return self.all
+        return self.current if selection is TaskSelection.CURRENT else self.problems
+
+    def add(self, entry: TaskEntry) -> None:
+        """Add a task."""
+        insort(self.all, entry)
+        if entry.is_current:
+            insort(self.current, entry)
+        if entry.has_problem:
+            insort(self.problems, entry, key=get_recency_key)
+        self._count(entry, 1)
+
+    def remove(self, entry: TaskEntry) -> None:
+        """Remove a task that was added."""
+        del self.all[bisect_left(self.all, entry)]
+        if entry.is_current:
+            del self.current[bisect_left(self.current, entry)]
+        if entry.has_problem:
+            position = bisect_left(self.problems, get_recency_key(entry), key=get_recency_key)
+            del self.problems[position]
+        self._count(entry, -1)
+
+    def _count(self, entry: TaskEntry, sign: int) -> None:
+        self.running_count += sign * entry.is_running
+        self.desired_count += sign * entry.is_desired
+        self.reserved_nano_cpus += sign * entry.reservation.NanoCPUs
+        self.reserved_memory_bytes += sign * entry.reservation.MemoryBytes
+
+
+_NO_TASKS: Final = IndexedTasks()
+
+
+class TaskIndex:
+    """The tasks of all scopes, by service. It matches a view once `update_some` returns False."""
+
+    def __init__(self) -> None:
+        self._view = View(empty_state())
+        self._entries: dict[str, TaskEntry] = {}
+        self._services: dict[str, IndexedTasks] = {}
+        self._outdated_ids: set[str] = set()
+
+    def get(self, service_id: str) -> IndexedTasks:
+        """Return a service's tasks."""
+        return self._services.get(service_id, _NO_TASKS)
+
+    def count_tasks(self, services: Iterable[Service]) -> tuple[int, int]:
+        """Return the running and the desired tasks. A job desires only the tasks that run."""
+        running = desired = 0
+        for service in services:
+            tasks, replicated = self.get(service.id), service.spec.Mode.Replicated
+            running += tasks.running_count
+            if replicated is not None:
+                desired += replicated.Replicas or 0
+            else:
+                desired += tasks.desired_count if service.job is None else tasks.running_count
+        return running, desired
+
+    def move_to(self, view: View) -> None:
+        """Mark the entries that differ in another state, even if the last update is unfinished."""
+        earlier, self._view = self._view, View(view.state)
+        self._outdated_ids.update(view.list_changed_ids(TASKS, earlier))
+        if self._entries:
+            self._mark_dependents(earlier, NODES, get_node_inputs)
+            self._mark_dependents(earlier, SERVICES, get_service_inputs)
+
+    def update_some(self, count: int) -> bool:
+        """Update up to `count` marked entries, and return whether any remain."""
+        for _ in range(min(count, len(self._outdated_ids))):
+            self._update(self._outdated_ids.pop())
+        if not self._outdated_ids:
+            self._outdated_ids.clear()  # a set keeps its size, and `pop` would search all of it
+        return bool(self._outdated_ids)
+
+    def _mark_dependents(
+        self, earlier: View, table: Table[T], get_inputs: Callable[[T | None], object]
+    ) -> None:
+        view = self._view
+        old, new = earlier.rows(table), view.rows(table)
+        for id_ in view.list_changed_ids(table, earlier):
+            if get_inputs(old.get(id_)) != get_inputs(new.get(id_)):
+                self._outdated_ids.update(view.tasks.list_ids(**{table.kind: id_}))
+
+    def _update(self, task_id: str) -> None:
+        if (old := self._entries.pop(task_id, None)) is not None:
+            tasks = self._services[old.service_id]
+            tasks.remove(old)
+            if not tasks.all:
+                del self._services[old.service_id]
+        view = self._view
+        task = view.tasks.get(task_id)
+        if task is None or (service := view.services.get(task.service_id)) is None:
+            return
+        entry = self._entries[task.id] = build_entry(task, service, view.nodes.get(task.node_id))
+        if service.id not in self._services:
+            self._services[service.id] = IndexedTasks()
+        self._services[service.id].add(entry)

@@ -1,0 +1,61 @@
+"""List the summaries of nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+
+from api.types.nodes import NodeAvailability
+from api.types.summaries import NodeSelection, NodeSummary, SummaryPage
+from manager.cluster.env import ClusterEnv
+from manager.cluster.refs import resolve
+from manager.cluster.services.render import counts_as_running
+from manager.core.member import RaftMember
+from manager.core.objects.node import Node
+from manager.core.orchestrator.view import is_up
+from manager.core.store.query import View
+from manager.core.store.tables import NODES
+from manager.summaries.core.query import SummaryQuery
+from manager.summaries.steps import render_page, select_by_name
+
+
+async def summarize_nodes(
+    env: ClusterEnv, query: SummaryQuery, state: NodeSelection = NodeSelection.ALL
+) -> SummaryPage[NodeSummary]:
+    """Return a page of nodes, managers first. Errors: NoSuchNode, AmbiguousRef."""
+    statuses = {m.node_id: _describe_member(m) for m in await env.members.list_from_leader()}
+    view = env.store.view()
+
+    def matches(node: Node) -> bool:
+        is_selected = state is NodeSelection.ALL or _has_problem(node, statuses)
+        return is_selected and query.matches(node.display_name, node.status.Addr)
+
+    candidates = [resolve(NODES, view.nodes, query.ref)] if query.ref else view.nodes
+    nodes = await select_by_name(candidates, matches, lambda node: node.display_name)
+    nodes.sort(key=lambda node: node.id not in statuses)
+    return await render_page(query.select_page(nodes), len(nodes), partial(_render, view, statuses))
+
+
+def _describe_member(member: RaftMember) -> str:
+    if member.is_leader:
+        return "leader"
+    return {True: "reachable", False: "unreachable", None: "unknown"}[member.is_reachable]
+
+
+def _has_problem(node: Node, statuses: Mapping[str, str]) -> bool:
+    is_active = node.spec.Availability == NodeAvailability.ACTIVE
+    return not (is_up(node) and is_active) or statuses.get(node.id) == "unreachable"
+
+
+def _render(view: View, statuses: Mapping[str, str], node: Node) -> NodeSummary:
+    tasks = map(view.tasks.require, view.tasks.list_ids(node=node.id))
+    return NodeSummary(
+        ID=node.id,
+        Name=node.display_name,
+        State=node.status.State,
+        Availability=node.spec.Availability,
+        ManagerStatus=statuses.get(node.id, ""),
+        Address=node.status.Addr,
+        Version=node.description.Engine.EngineVersion,
+        RunningTasks=sum(counts_as_running(task, node) for task in tasks if task.service_id),
+    )
