@@ -18,9 +18,9 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from api.errors import Unauthenticated, Unavailable
 from api.oidc import ProviderUnavailable, is_loopback_redirect
+from api.oidc_client import ProviderClient, ProviderRefused
+from api.oidc_code_flow import begin_authorization
 from api.types.providers import ProviderMetadata
-from client.oidc.http import ProviderClient, ProviderRefused
-from client.oidc.pkce import begin_authorization
 from client.output.terminal import print_error
 
 _TIMEOUT_S: Final = 600

@@ -10,9 +10,9 @@ from msgspec import Struct
 
 from api.errors import Unauthenticated
 from api.oidc import ProviderUnavailable
+from api.oidc_client import ProviderClient, ProviderRefused
+from api.oidc_code_flow import begin_authorization
 from api.types.providers import ProviderMetadata
-from client.oidc.http import ProviderClient, ProviderRefused
-from client.oidc.pkce import begin_authorization
 from client.output.terminal import print_error
 from process.printable import sanitize_line
 

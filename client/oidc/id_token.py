@@ -13,11 +13,11 @@ from msgspec import Struct
 
 from api.errors import InvalidArgument
 from api.oidc import MAX_TOKEN_BYTES, ProviderUnavailable, derive_nonce
+from api.oidc_client import ProviderClient
 from api.types.logins import CertificateRequest, IdTokenLoginRequest
 from api.types.providers import LoginProvider
 from client.oidc.browser import has_browser, run_browser_flow
 from client.oidc.device import run_device_flow
-from client.oidc.http import ProviderClient
 
 _TOKEN_VARIABLE: Final = "SKEP_ID_TOKEN"  # noqa: S105 - a variable's name
 _GITHUB_URL_VARIABLE: Final = "ACTIONS_ID_TOKEN_REQUEST_URL"

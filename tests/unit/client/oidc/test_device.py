@@ -7,9 +7,9 @@ import pytest
 
 from api.errors import SkepError
 from api.oidc import ProviderUnavailable
+from api.oidc_client import ProviderRefused
 from api.types.providers import LoginProvider, ProviderMetadata
 from client.oidc.device import run_device_flow
-from client.oidc.http import ProviderRefused
 
 PENDING = ProviderRefused("corp", "authorization_pending", "")
 SLOW_DOWN = ProviderRefused("corp", "slow_down", "")
