@@ -78,6 +78,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("config usage", "client.commands.versions:CONFIG_USAGE", "show which task runs with which version"),
     ),
     "Observe and debug": (
+        Entry("dashboard", "client.commands.dashboard:DASHBOARD", "open the dashboard in a browser"),
         Entry("events", "client.commands.events:EVENTS", "print the events of objects, tasks and containers on all nodes"),
         Entry("audit", "client.commands.audit:AUDIT", "show who changed, entered or read what, and who was refused"),
         Entry("status", "client.commands.status:STATUS", "show what is wrong, and what is changing"),

@@ -171,7 +171,7 @@ class ApiClient:
         self, method: str, path: str, options: RequestOptions, *, is_upgrade: bool = False
     ) -> tuple[DaemonStream, HTTPResponse]:
         """Send a request, and read the head of its response."""
-        request = _encode_request(self.endpoint, method, path, options, self._headers)
+        request = encode_request(self.endpoint, method, path, options, self._headers)
         timeout_s = options.get("timeout_s", _default_timeout_s.get())
         stream = None if is_upgrade else self._swap_idle(None)
         while True:
@@ -181,29 +181,14 @@ class ApiClient:
                 stream.read_ahead_bytes = 1
             try:
                 stream.set_timeout(timeout_s)
-                return stream, self._exchange(stream, method, request)
+                return stream, exchange(self.endpoint, stream, method, request)
             except BaseException as error:
                 stream.close()
                 stream = None
                 if isinstance(error, RelayNotFound) and relay == "docker":
                     self._ssh_relay = "skep"
-                elif not (is_reused and method == "GET" and _is_lost_connection(error)):
+                elif not (is_reused and method == "GET" and is_lost_connection(error)):
                     raise
-
-    def _exchange(self, stream: DaemonStream, method: str, request: bytes) -> HTTPResponse:
-        try:
-            stream.sendall(request)
-        except Unavailable as error:
-            # A server that refuses a request early, and ssh, give their reason in the response.
-            if not _is_lost_connection(error):
-                raise
-        response = HTTPResponse(stream, method=method)  # type: ignore[arg-type] # needs only makefile
-        try:
-            response.begin()
-        except HTTPException as error:
-            advice = suggest_tls_setting(self.endpoint)
-            raise Unavailable(f"{self.endpoint} sent no response{advice}") from error
-        return response
 
     def _swap_idle(self, stream: DaemonStream | None) -> DaemonStream | None:
         """Keep a connection for the next request; return the one kept before, if it is fresh."""
@@ -260,13 +245,31 @@ def read_chunks(response: HTTPResponse) -> Iterator[bytes]:
         raise IncompleteRead(b"", response.length)
 
 
-def _encode_request(
+def exchange(endpoint: Endpoint, stream: DaemonStream, method: str, request: bytes) -> HTTPResponse:
+    """Send an encoded request, and read the head of its response."""
+    try:
+        stream.sendall(request)
+    except Unavailable as error:
+        # A server that refuses a request early, and ssh, give their reason in the response.
+        if not is_lost_connection(error):
+            raise
+    response = HTTPResponse(stream, method=method)  # type: ignore[arg-type] # needs only makefile
+    try:
+        response.begin()
+    except HTTPException as error:
+        advice = suggest_tls_setting(endpoint)
+        raise Unavailable(f"{endpoint} sent no response{advice}") from error
+    return response
+
+
+def encode_request(
     endpoint: Endpoint,
     method: str,
     path: str,
     options: RequestOptions,
     own_headers: Mapping[str, str],
 ) -> bytes:
+    """Return a request's head and body. Errors: InvalidArgument."""
     body = options.get("body")
     content = (
         body if isinstance(body, bytes) else b"" if body is None else msgspec.json.encode(body)
@@ -317,5 +320,6 @@ def _get_retry_after_s(response: HTTPResponse) -> int | None:
     return max(int(seconds), 1) if is_refusal else None
 
 
-def _is_lost_connection(error: BaseException) -> bool:
+def is_lost_connection(error: BaseException) -> bool:
+    """Return whether a connection has failed, other than by a time-out."""
     return isinstance(error, Unavailable) and not isinstance(error.__cause__, TimeoutError)

@@ -55,7 +55,7 @@ def other_system() -> str:
         module
         for module, distributions in packages_distributions().items()
         if installed.isdisjoint(map(canonicalize_name, distributions))
-        and module not in ("api", "client", "process", *sys.stdlib_module_names)
+        and module not in ("api", "client", "dashboard", "process", *sys.stdlib_module_names)
     ]
     return f"""
 import os, socket, sys
@@ -69,7 +69,7 @@ from client.main import main
 
 @pytest.mark.parametrize("platform", ["darwin", "win32"])
 def test_other_systems_install_only_the_clients_libraries(platform: str) -> None:
-    assert list_libraries(platform) <= {"msgspec", "pyyaml"}
+    assert list_libraries(platform) <= {"h11", "msgspec", "pyyaml", "wsproto"}
 
 
 def test_every_module_of_the_client_imports_on_another_system(other_system: str) -> None:

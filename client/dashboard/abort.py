@@ -1,0 +1,37 @@
+"""End the work of blocked threads by closing their connections."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+
+class AbortSignal:
+    """Calls the registered functions when a session or a stream ends. Threads share it."""
+
+    def __init__(self) -> None:
+        self.is_aborted = False
+        self._callbacks: list[Callable[[], None]] = []
+        self._lock = threading.Lock()
+
+    def abort(self) -> None:
+        """Call the functions, unless that has happened before."""
+        with self._lock:
+            if not self.is_aborted:
+                self.is_aborted = True
+                for callback in self._callbacks:
+                    callback()
+
+    @contextmanager
+    def on_abort(self, callback: Callable[[], None]) -> Iterator[None]:
+        """Register a function for this block. After an abort, it is called at once."""
+        with self._lock:
+            self._callbacks.append(callback)
+            if self.is_aborted:
+                callback()
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._callbacks.remove(callback)
