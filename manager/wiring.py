@@ -43,7 +43,7 @@ from manager.ports.issuer import Issuer
 from manager.routes import cluster, networks, nodes, services, swarm, tasks
 from manager.routes.app import ManagerHttpApi
 from manager.rpc_wiring import create_grpc_services
-from manager.server.metrics import collect_gauges
+from manager.server.metrics import collect_gauges, read_disk_gauges
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
 from manager.startup.autolock import AutolockWatcher
@@ -273,6 +273,7 @@ def _wire(
         backups=AesGcmBackupCodec(),
         metrics=metrics,
         clock=clock,
+        read_disk_gauges=partial(read_disk_gauges, options.state_dir),
     )
     tunnels = Tunnels(
         options.advertise, partial(order_dial, lambda: consensus.leader_address, open_channel)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from manager.ports.backups import BackupCodec
 from manager.ports.leadership import Leadership
 from manager.ports.manager_status import StatusSource
 from manager.ports.members import RaftMembers
-from manager.ports.metrics import Metrics
+from manager.ports.metrics import Gauge, Metrics
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 
@@ -24,3 +25,4 @@ class ManagerEnv:
     backups: BackupCodec
     metrics: Metrics
     clock: Clock
+    read_disk_gauges: Callable[[], list[Gauge]] = list

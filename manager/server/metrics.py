@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+import os
 from collections import Counter
 from collections.abc import Iterable
+from pathlib import Path
 
 from manager.consensus.consensus import Consensus
 from manager.core.store.tables import TABLES
 from manager.ports.metrics import Gauge
 from manager.store.replicated_store import ReplicatedStore
+
+
+def read_disk_gauges(state_dir: Path) -> list[Gauge]:
+    """Return the size and the free space of the Raft log's disk. Blocks: call it in a thread."""
+    disk = os.statvfs(state_dir)
+    size_bytes, free_bytes = disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize
+    return [
+        Gauge("skep_raft_disk_size_bytes", "Size of the log's disk.", [((), size_bytes)]),
+        Gauge("skep_raft_disk_free_bytes", "Free space on the log's disk.", [((), free_bytes)]),
+    ]
 
 
 def collect_gauges(consensus: Consensus, store: ReplicatedStore) -> Iterable[Gauge]:

@@ -30,8 +30,27 @@ async def test_desired_running_failed_and_restarted_tasks_are_counted() -> None:
         await cluster.settle(lambda: len(cluster.running(service_id)) == 2)
 
         assert {
-            "tasks_wanted": 2, "tasks_running": 2, "tasks_failed": 1, "restarts": 1
+            "tasks_wanted": 2, "tasks_running": 2, "tasks_failed": 1, "restarts": 1,
+            "tasks_missing": 0, "tasks_waiting_since_timestamp_seconds": 0,
         } == gauge_values(cluster)  # fmt: skip
+
+
+async def test_task_that_does_not_start_is_missing_unless_an_update_starts_it() -> None:
+    async with service_cluster(workers=1) as cluster:
+        agent = cluster.agents["w1"]
+        agent.outcome = lambda _: TaskState.PREPARING
+        service_spec = spec(replicas(1))
+        service_id = await cluster.create(service_spec)
+        await cluster.settle(lambda: bool(agent.states))
+        created_s = cluster.tasks(service_id)[0].meta.created_ns / 1e9
+        assert gauge_values(cluster)["tasks_missing"] == 1
+        assert gauge_values(cluster)["tasks_waiting_since_timestamp_seconds"] == created_s
+
+        template = replace(service_spec.TaskTemplate, ForceUpdate=1)
+        await cluster.change(service_id, replace(service_spec, TaskTemplate=template))
+        await cluster.settle(lambda: len(agent.states) == 2)
+
+        assert gauge_values(cluster)["tasks_missing"] == 0
 
 
 async def test_task_on_a_down_node_does_not_count_as_running() -> None:

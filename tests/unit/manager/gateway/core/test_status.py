@@ -5,7 +5,7 @@ from __future__ import annotations
 from api.types.gateway import GatewayReport
 from api.types.gateway_status import RouteStatus
 from manager.access.core.view import ScopedView
-from manager.cluster.metrics import build_certificate_gauge
+from manager.cluster.metrics import build_certificate_gauges
 from manager.cluster.services.remove import remove_service
 from manager.core.dispatcher.node_status import mark_down
 from manager.gateway.core.status import build_gateway_status
@@ -34,7 +34,7 @@ async def test_status_lists_routes_and_warns_before_a_secret_expires():
     assert build_gateway_status(view, {}, NOW_NS + 77 * DAY_S * 10**9).Problems == [
         f"the certificate in secret tls expires at {EXPIRY}: replace it with `skep secret rotate`"
     ]
-    assert build_certificate_gauge(view).values == [
+    assert build_certificate_gauges(view)[0].values == [
         (("a.test", "secret tls"), NOW_NS / 1e9 + 90 * DAY_S)
     ]
 
