@@ -92,3 +92,12 @@ serviceMonitor:
   enabled: false  # needs the Prometheus operator
   interval: 30s
   labels: {}
+
+# Alert rules, and a ConfigMap for Grafana's sidecar. Both need serviceMonitor: docs/prometheus.md.
+prometheusRule:
+  enabled: false
+  labels: {}
+grafanaDashboard:
+  enabled: false
+  labels: {grafana_dashboard: "1"}
+  annotations: {}

@@ -92,6 +92,8 @@ add_files() {
         "$root/lib/systemd/system/"
     install -D -m 644 packaging/deb/daemon.json "$root/etc/skep/daemon.json"
     install -D -m 755 packaging/docker-rollout "$root/usr/libexec/docker/cli-plugins/docker-rollout"
+    install -D -m 644 -t "$root/usr/share/skep" \
+        helm/skep/files/prometheus-alerts.yaml helm/skep/files/grafana-dashboard.json
     install -D -m 644 LICENSE "$doc/copyright"
     install -m 644 README.md docs/*.md "$doc/"
     install -D -m 644 packaging/skep.1 "$root/usr/share/man/man1/skep.1"

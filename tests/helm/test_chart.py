@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -15,6 +16,7 @@ import yaml
 from cryptography import x509
 
 from tests.helm.fake_api_server import fake_api_server
+from tests.monitoring_files import ALERTS, DASHBOARD
 
 _CHART = Path(__file__).parents[2] / "helm" / "skep"
 _VERSIONS = ("1.27", "1.37")  # the oldest that the chart supports, and the newest known
@@ -61,6 +63,8 @@ _ALL_VALUES = {
         "apiFrom": [{"namespaceSelector": {}}],
         "metricsFrom": [{"podSelector": {"matchLabels": {"app": "prometheus"}}}],
     },
+    "prometheusRule": {"enabled": True, "labels": {"release": "prometheus"}},
+    "grafanaDashboard": {"enabled": True, "annotations": {"grafana_folder": "Skep"}},
     "serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
     "api": {"names": ["swarm.example"], "service": {"annotations": {"a": "b"}}},
 }
@@ -87,12 +91,49 @@ def test_objects_match_the_kubernetes_schemas(values: dict[str, Any], version: s
     import kubernetes_validate  # noqa: PLC0415 - only `make helm-lint` has it
 
     for (kind, name), manifest in _render(values).items():
-        if kind == "ServiceMonitor":  # the Prometheus operator's
+        if kind in ("ServiceMonitor", "PrometheusRule"):  # the Prometheus operator's
             continue
         try:
             kubernetes_validate.validate(manifest, version, strict=True)
         except kubernetes_validate.ValidationError as error:
             pytest.fail(f"{kind} {name}: {error}")
+
+
+@pytest.mark.parametrize("value", ["prometheusRule", "grafanaDashboard"])
+def test_monitoring_is_off_by_default_and_needs_the_service_monitor(value: str) -> None:
+    scraped, enabled = {"serviceMonitor": {"enabled": True}}, {value: {"enabled": True}}
+    before, after = _render(scraped), _render(scraped | enabled)
+
+    assert len(after) == len(before) + 1
+    assert "honorLabels" not in before["ServiceMonitor", "hive-skep"]["spec"]["endpoints"][0]
+    assert after["ServiceMonitor", "hive-skep"]["spec"]["endpoints"][0]["honorLabels"]
+    assert "set serviceMonitor.enabled=true" in _helm(enabled).stderr
+
+
+def test_rules_and_dashboard_select_only_their_release() -> None:
+    objects = _render(_ALL_VALUES)
+    [group] = objects["PrometheusRule", "hive-skep"]["spec"]["groups"]
+    config_map = objects["ConfigMap", "hive-skep-grafana"]
+    [dashboard] = map(json.loads, config_map["data"].values())
+    targets = [target for panel in dashboard["panels"] for target in panel.get("targets", ())]
+
+    assert ("Service", "hive-skep-peers") in objects
+    assert config_map["metadata"]["labels"]["grafana_dashboard"] == "1"
+    assert len(dashboard["panels"]) == len(DASHBOARD["panels"])
+    assert [rule["annotations"] for rule in group["rules"] if "alert" in rule] == [
+        rule["annotations"] for rule in ALERTS.values()
+    ]
+    for query in (item["expr"] for item in (*group["rules"], *targets)):
+        metrics = re.findall(r"skep_[\w:]+|\bup\b", query)
+        assert query.count('{job="hive-skep-peers", namespace="apps"') == len(metrics) > 0
+
+
+@pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool")
+def test_promtool_accepts_the_rendered_rules(tmp_path: Path) -> None:
+    rules = tmp_path / "rules.yaml"
+    rules.write_text(yaml.safe_dump(_render(_ALL_VALUES)["PrometheusRule", "hive-skep"]["spec"]))
+
+    subprocess.run(["promtool", "check", "rules", rules], check=True)
 
 
 @pytest.mark.parametrize("replicas", [1, 3, 5])

@@ -10,5 +10,11 @@ spec:
     matchLabels: {{- include "skep.selector" . | nindent 6 }}
       app.kubernetes.io/component: manager
   endpoints:
-    - {port: metrics, path: /metrics, interval: {{ .Values.serviceMonitor.interval }}}
+    - port: metrics
+      path: /metrics
+      interval: {{ .Values.serviceMonitor.interval }}
+      {{- if or .Values.prometheusRule.enabled .Values.grafanaDashboard.enabled }}
+      # Otherwise the name of Kubernetes' Service replaces the metrics' own label `service`.
+      honorLabels: true
+      {{- end }}
 {{- end }}

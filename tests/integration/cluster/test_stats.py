@@ -145,7 +145,7 @@ def test_promtool_accepts_metrics_and_alerts(
     curl = "curl -fsS --compressed --unix-socket /run/skep.sock"
     metrics = shell.run(follower, f"{curl} http://localhost/cluster/stats/metrics")
     rules = tmp_path / "rules.yml"
-    rules.write_text(example("monitoring.md", "alerts"))
+    rules.write_text(example("prometheus.md", "alerts"))
 
     subprocess.run(["promtool", "check", "metrics"], input=metrics.encode(), check=True)
     subprocess.run(["promtool", "check", "rules", str(rules)], check=True)
