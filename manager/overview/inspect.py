@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
 
 from api.types.overview import Overview
 from manager.access.core.state import get_access_policy
@@ -15,9 +18,17 @@ from manager.overview.core.cluster import Voter
 from manager.overview.core.overview import Observations, build_overview
 from manager.trust.admission import list_mirrors
 
+if TYPE_CHECKING:
+    from manager.summaries.index_cache import TaskIndexCache
+
 
 async def inspect_cluster(
-    env: ClusterEnv, manager: ManagerEnv, *, is_stale: bool, audit_problems: Sequence[str]
+    env: ClusterEnv,
+    manager: ManagerEnv,
+    *,
+    is_stale: bool,
+    audit_problems: Sequence[str],
+    indexes: TaskIndexCache | None = None,
 ) -> Overview:
     """Return the cluster's problems and changes. `is_stale`: no leader has confirmed the state."""
     status = await get_cluster_status(manager)
@@ -37,4 +48,8 @@ async def inspect_cluster(
         provider_failures={p.Name: env.id_tokens.get_failure(p) for p in providers},
     )
     view, now_ns = env.store.view(), manager.clock.now_ns()
+    # One overview does not pay for building the index, but a dashboard repeats both requests.
+    if indexes is not None and indexes.is_built:
+        async with indexes.open(env.store) as (view, index):
+            observed = replace(observed, slot_counts=index.count_slots(view.services.scan()))
     return await asyncio.to_thread(build_overview, view, observed, now_ns)

@@ -21,6 +21,9 @@ async def get_overview(request: Request, env: Cluster, manager: Manager) -> Json
     is_stale = request.scope["state"].get(IS_STALE_KEY, False)
     recorder: AuditRecorder | None = getattr(request.app.state, "audit", None)
     problems = [] if recorder is None else recorder.list_problems()
+    indexes = getattr(request.app.state, "task_index_cache", None)
     return JsonResponse(
-        await inspect_cluster(env, manager, is_stale=is_stale, audit_problems=problems)
+        await inspect_cluster(
+            env, manager, is_stale=is_stale, audit_problems=problems, indexes=indexes
+        )
     )

@@ -20,6 +20,7 @@ class TaskIndexCache:
     """A manager's `TaskIndex`. Only requests update it, so it adds no work without them."""
 
     def __init__(self, idle_s: float = _IDLE_S) -> None:
+        self.is_built = False
         self._idle_s = idle_s
         self._index: TaskIndex | None = None
         self._lock = asyncio.Lock()
@@ -40,7 +41,8 @@ class TaskIndexCache:
             index.move_to(view)
             while index.update_some(_TASKS_PER_STEP):
                 await time_slice.yield_if_over()
+            self.is_built = self._index is index
             yield view, index
 
     def _free(self) -> None:
-        self._index = None
+        self._index, self.is_built = None, False

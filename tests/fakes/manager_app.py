@@ -14,6 +14,7 @@ from manager.routes import (
     services,
     stacks,
     stats,
+    summaries,
     swarm,
     tasks,
     traefik,
@@ -40,6 +41,7 @@ class ManagerApp:
             services,
             stacks,
             stats,
+            summaries,
             swarm,
             tasks,
         ):

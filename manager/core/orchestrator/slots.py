@@ -34,15 +34,20 @@ def list_eligible_node_ids(view: View | Transaction, service: Service) -> list[s
 
 
 def group_slot_histories(
-    view: View | Transaction, service: Service, node_ids: Collection[str] | None
+    view: View | Transaction,
+    service: Service,
+    node_ids: Collection[str] | None,
+    among: Collection[Task] | None = None,
 ) -> dict[SlotKey, list[Task]]:
     """Return the tasks of each slot that a service still has, oldest first.
 
     Earlier runs of a job are left out, and so are nodes outside `node_ids`, unless that is None.
+    With `among`, only these tasks of the service are read.
     """
     iteration = None if service.job is None else service.job.iteration
     histories: dict[SlotKey, list[Task]] = {}
-    for task in sorted(view.tasks.by(service=service.id), key=lambda task: task.meta.created_ns):
+    tasks = view.tasks.by(service=service.id) if among is None else among
+    for task in sorted(tasks, key=lambda task: task.meta.created_ns):
         is_eligible = node_ids is None or task.node_id in node_ids
         is_kept = task.desired_state < TaskState.REMOVE and task.job_iteration == iteration
         if is_eligible and is_kept:

@@ -31,7 +31,7 @@ from manager.overview.core.cluster import (
 from manager.overview.core.deploys import check_stacks, check_update
 from manager.overview.core.finding import FindingSubject
 from manager.overview.core.networks import check_addresses
-from manager.overview.core.tasks import check_credentials, check_tasks
+from manager.overview.core.tasks import SlotCounts, check_credentials, check_tasks
 from manager.secrets.expiry.core.findings import check_expiries
 from manager.secrets.generate.core.findings import check_renewals
 from manager.secrets.vault.core.status import check_synced_secrets
@@ -54,6 +54,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     registry_mirrors: Sequence[str] = ()
     provider_failures: Mapping[str, str] = {}
     audit_problems: Sequence[str] = ()
+    slot_counts: Mapping[str, SlotCounts] = {}
 
 
 def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
@@ -96,8 +97,10 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     summaries = TaskSummaries(view)
     for service in view.services.scan():
         if not service.is_removed:
-            yield from check_tasks(view, summaries, service, now_ns)
-            yield from summaries.compute("credentials", service, check_credentials)
+            known = observed.slot_counts.get(service.id)
+            yield from check_tasks(view, summaries, service, now_ns, known)
+            if known is None or known.has_running_errors:
+                yield from summaries.compute("credentials", service, check_credentials)
             yield from check_socket(view, service)
             yield from check_update(view, service, now_ns)
     yield from check_expiries(view, now_ns)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from msgspec import Struct
@@ -22,6 +22,7 @@ from manager.core.orchestrator.slots import group_slot_histories, is_global, lis
 from manager.core.orchestrator.updater import is_updating
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_up
 from manager.core.store.query import View
+from manager.core.store.tables import slot_key
 from manager.core.task_summaries import TaskSummaries
 from manager.drain.core.lifecycle import is_healthy
 from manager.overview.core.finding import FindingSubject
@@ -44,21 +45,38 @@ class _Cause(Struct, frozen=True):
     log_task_id: str = ""
 
 
+class SlotCounts(Struct, frozen=True):
+    """Known facts about a replicated service's slots, which spare a visit of its steady tasks."""
+
+    steady_count: int
+    other_slots: Collection[int]
+    has_running_errors: bool
+
+
+def is_steady(task: Task, *, is_node_up: bool) -> bool:
+    """Return whether a task fills its slot, whatever the time."""
+    is_crashing = task.consecutive_early_exits >= _CRASH_LOOP_EXITS
+    return is_node_up and task.status.State is TaskState.RUNNING and not is_crashing
+
+
 def check_tasks(
-    view: View, summaries: TaskSummaries, service: Service, now_ns: int
+    view: View, summaries: TaskSummaries, service: Service, now_ns: int, known: SlotCounts | None
 ) -> Iterator[Finding]:
     """Report a service that is below its replicas, or a job that fails, with the worst cause."""
+    if known is not None and known.steady_count >= get_replicas(service.spec):
+        return
     if not summaries.get("is_complete", service):
-        yield from _check_slots(view, summaries, service, now_ns)
+        yield from _check_slots(view, summaries, service, now_ns, known)
 
 
 def _check_slots(
-    view: View, summaries: TaskSummaries, service: Service, now_ns: int
+    view: View, summaries: TaskSummaries, service: Service, now_ns: int, known: SlotCounts | None
 ) -> Iterator[Finding]:
     node_ids = set(list_eligible_node_ids(view, service)) if is_global(service) else None
-    slots = group_slot_histories(view, service, node_ids).values()
+    unsteady = None if known is None else _list_slot_tasks(view, service, known.other_slots)
+    slots = group_slot_histories(view, service, node_ids, unsteady).values()
     unfilled = [tasks for tasks in slots if not any(_is_fine(view, t, now_ns) for t in tasks)]
-    running = len(slots) - len(unfilled)
+    running = len(slots) - len(unfilled) + (0 if known is None else known.steady_count)
     wanted = len(slots)
     if service.job is None:
         wanted = get_replicas(service.spec) if node_ids is None else len(node_ids)
@@ -87,6 +105,11 @@ def _check_slots(
     counts = f"{running} of {wanted} tasks run: " if service.job is None else ""
     message = counts + cause.message
     yield FindingSubject("service", name).report(cause.level, cause.reason, message, command)
+
+
+def _list_slot_tasks(view: View, service: Service, slots: Collection[int]) -> list[Task]:
+    ids = (id_ for slot in slots for id_ in view.tasks.list_ids(slot=slot_key(service.id, slot)))
+    return list(map(view.tasks.require, sorted(ids)))
 
 
 def check_credentials(view: View, service: Service) -> list[Finding]:

@@ -13,6 +13,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.view import is_temporarily_down, is_up
+from manager.overview.core.tasks import is_steady
 from manager.secrets.reload.core.progress import get_reload_error
 from manager.stats.core.sums import get_resources
 from manager.summaries.core.query import get_image_name, join_searchable
@@ -39,11 +40,13 @@ class TaskEntry(Struct, frozen=True, gc=False, kw_only=True, order=True):
     has_problem: bool
     is_running: bool
     is_desired: bool
+    is_steady: bool
+    has_running_error: bool
     reservation: ResourceAmount
 
 
 def build_entry(task: Task, service: Service, node: Node | None) -> TaskEntry:
-    """Return a task's entry. It reads only the inputs that the two functions below return."""
+    """Return a task's entry. Keep `get_node_inputs` and `get_service_inputs` in step with it."""
     state, is_node_up = task.status.State, is_up(node)
     is_wanted, has_ended = task.desired_state <= TaskState.COMPLETE, state > TaskState.RUNNING
     is_latest_run = service.job is None or task.job_iteration == service.job.iteration
@@ -66,6 +69,8 @@ def build_entry(task: Task, service: Service, node: Node | None) -> TaskEntry:
         or (should_run and is_temporarily_down(node)),
         is_running=is_latest_run and counts_as_running(task, node),
         is_desired=is_node_up and counts_as_desired(task),
+        is_steady=task.desired_state < TaskState.REMOVE and is_steady(task, is_node_up=is_node_up),
+        has_running_error=bool(error) and state is TaskState.RUNNING,
         reservation=get_resources(task)[0] if should_run and is_node_up else _NO_RESOURCES,
     )
 

@@ -14,6 +14,7 @@ from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.core.store.state import empty_state
 from manager.core.store.tables import NODES, SERVICES, TASKS, T, Table
+from manager.overview.core.tasks import SlotCounts
 from manager.summaries.core.task_entry import (
     TaskEntry,
     build_entry,
@@ -32,12 +33,21 @@ class IndexedTasks:
         self.problems: list[TaskEntry] = []
         self.running_count = self.desired_count = 0
         self.reserved_nano_cpus = self.reserved_memory_bytes = 0
+        self._running_error_count = 0
+        # For each slot, the number of its tasks, and of the steady tasks among them.
+        self._slots: dict[int, tuple[int, int]] = {}
+        self._unsteady_slots: set[int] = set()
 
     def select(self, selection: TaskSelection) -> list[TaskEntry]:
         """Return one of the lists."""
         if selection is TaskSelection.ALL:
             return self.all
         return self.current if selection is TaskSelection.CURRENT else self.problems
+
+    def count_slots(self) -> SlotCounts:
+        """Return the overview's facts about a replicated service."""
+        others = tuple(self._unsteady_slots)
+        return SlotCounts(len(self._slots) - len(others), others, self._running_error_count > 0)
 
     def add(self, entry: TaskEntry) -> None:
         """Add a task."""
@@ -63,6 +73,15 @@ class IndexedTasks:
         self.desired_count += sign * entry.is_desired
         self.reserved_nano_cpus += sign * entry.reservation.NanoCPUs
         self.reserved_memory_bytes += sign * entry.reservation.MemoryBytes
+        self._running_error_count += sign * entry.has_running_error
+        total, steady = self._slots.pop(entry.slot, (0, 0))
+        total, steady = total + sign, steady + sign * entry.is_steady
+        if total:
+            self._slots[entry.slot] = total, steady
+        if total and not steady:
+            self._unsteady_slots.add(entry.slot)
+        else:
+            self._unsteady_slots.discard(entry.slot)
 
 
 _NO_TASKS: Final = IndexedTasks()
@@ -92,6 +111,10 @@ class TaskIndex:
             else:
                 desired += tasks.desired_count if service.job is None else tasks.running_count
         return running, desired
+
+    def count_slots(self, services: Iterable[Service]) -> dict[str, SlotCounts]:
+        """Return the overview's facts about the replicated services, by id."""
+        return {s.id: self.get(s.id).count_slots() for s in services if s.spec.Mode.Replicated}
 
     def move_to(self, view: View) -> None:
         """Mark the entries that differ in another state, even if the last update is unfinished."""

@@ -81,6 +81,34 @@ def test_stack_logs_merge_all_services(follower: Host) -> None:
     assert "it has shop_db, shop_web" in shell.run(follower, "skep stack logs shop cache", 1)
 
 
+def test_log_lines_select_a_task_and_search_within_the_tail(follower: Host) -> None:
+    def read(target: str, field: str = "Task") -> list[str]:
+        command = f"curl -sS --unix-socket /run/skep.sock 'http://localhost{target}'"
+        return sorted(json.loads(line)[field] for line in shell.run(follower, command).splitlines())
+
+    db, web, *_ = follower.get("/cluster/summary/tasks?stack=shop")["Items"]
+    path, names = "/services/shop_web/log-lines", [f"shop_web.{n}" for n in "1234"]
+
+    assert read(f"{path}?tail=9&search=DONE") == names
+    assert read("/stacks/shop/logs?tail=9&search=ONE") == ["shop_db.1", *names]
+    assert read(f"{path}?task={web['ID']}&search=2999") == ["shop_web.1"]
+    assert read(f"{path}?tail=1&search=2999") == []
+    assert read(f"{path}?task={db['ID']}", "message") == [
+        f"service shop_web has no task with the id {db['ID']}"
+    ]
+
+
+def test_follower_shows_summaries_with_the_leaders_samples(follower: Host) -> None:
+    wait_until(lambda: follower.get("/cluster/summary")["Usage"], "the first samples", 30)
+
+    summary = follower.get("/cluster/summary")
+    page = json.loads(shell.run(follower, example("api.md", "summaries")))
+
+    assert (summary["RunningTasks"], summary["DesiredTasks"]) == (5, 5)
+    assert [item["Kind"] for item in summary["Certificates"]] == ["node", "root"]
+    assert (page["Total"], [t["Name"] for t in page["Items"]]) == (4, ["shop_web.1", "shop_web.2"])
+
+
 def test_status_names_each_cause_and_the_next_command(follower: Host) -> None:
     wait_until(lambda: not list_reasons(follower), "a healthy cluster", 30)
     assert "Nothing is wrong." in shell.run(follower, example("monitoring.md", "status"))
@@ -116,3 +144,4 @@ def test_loss_of_the_leader_fails_followed_logs_but_not_status(
     status = shell.run(follower, "skep status", 1)
     assert "the rest may be stale" in status
     assert f"unreachable: {leader.hostname}" in status
+    assert follower.get("/cluster/summary")["Usage"] is None

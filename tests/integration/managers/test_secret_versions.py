@@ -41,6 +41,8 @@ def test_versions_are_taken_over_and_a_mixed_cluster_rotates(
 
     ids.append(_rotate(new, b"3"))
 
+    assert new.get("/cluster/summary/secrets")["Items"][0]["Version"] == 3
+    assert new.get("/cluster/summary")["Nodes"] == new.get("/cluster/summary/nodes")["Total"] == 2
     for route, body in (("plan", {"Data": "eQ=="}), ("rollback", {}), ("rotate", {})):
         response = new.request("POST", f"/secrets/key/{route}", body)
         assert "need a newer version of Skep" in response.json()["message"]
