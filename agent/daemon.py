@@ -14,9 +14,11 @@ from functools import partial
 
 import structlog
 import uvloop
+from starlette.types import ASGIApp
 
 from agent import swarm_wiring
 from agent.access.audit import NodeAudit
+from agent.core.swarm_status import ManagerPhase
 from agent.startup.config import DaemonConfig, apply_reload
 from agent.startup.notify import notify, notify_reloading
 from agent.startup.origin import write_origin
@@ -132,7 +134,8 @@ async def _serve(
         await engine.containers.trust.set_swarm_policy(b"")
         await swarm.access.set_enabled(is_enabled=False)
     headers = build_default_headers(installed_version())
-    server = ApiServer(app, listeners, headers, swarm_wiring.create_shortcut(swarm, live_settings))
+    shortcut = swarm_wiring.create_shortcut(swarm, live_settings)
+    server = ApiServer(_add_dashboard(app, swarm), listeners, headers, shortcut)
     metrics_server = swarm_wiring.create_metrics_server(
         swarm, engine, metrics_listeners, app.access
     )
@@ -171,6 +174,24 @@ def _create_app(swarm: swarm_wiring.SwarmWiring, engine: Engine, audit: NodeAudi
     app.state.enforcer = enforcer
     app.state.access_replica = swarm.access
     return app
+
+
+def _add_dashboard(app: Api, swarm: swarm_wiring.SwarmWiring) -> ASGIApp:
+    """Put the dashboard in front of the API, if it is on."""
+    if not swarm.config.has_dashboard:
+        return app
+    from dashboard.hosted.app import HostedDashboard  # noqa: PLC0415 - off by default
+
+    def is_manager() -> bool:
+        status = swarm.membership.status  # it has no role until the node has read its certificate
+        return status.is_manager or (status.in_swarm and status.role is None)
+
+    return HostedDashboard(
+        app,
+        has_policy=lambda: swarm.access.get_policy() is not None,
+        is_locked=lambda: swarm.membership.status.manager is ManagerPhase.LOCKED,
+        is_manager=is_manager,
+    )
 
 
 def _find_owner(engine: Engine, request: AccessRequest) -> OwnedObject:

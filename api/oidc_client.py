@@ -1,4 +1,4 @@
-"""The client's requests to a provider. They use the proxies that the environment names."""
+"""An OAuth client's blocking requests to a provider. They use the environment's proxies."""
 
 from __future__ import annotations
 
@@ -49,8 +49,9 @@ class ProviderClient:
     It follows no redirect, so that a code or token reaches no other host.
     """
 
-    def __init__(self, provider: LoginProvider) -> None:
+    def __init__(self, provider: LoginProvider, timeout_s: float = _TIMEOUT_S) -> None:
         self.provider = provider
+        self._timeout_s = timeout_s
         self._opener = urllib.request.OpenerDirector()
         self._opener.add_handler(urllib.request.ProxyHandler())
         self._opener.add_handler(urllib.request.HTTPHandler())
@@ -83,7 +84,7 @@ class ProviderClient:
         headers = {"Accept": "application/json", "User-Agent": "skep", **headers}
         request = urllib.request.Request(url, data, headers)  # noqa: S310 - checked above
         try:
-            with self._opener.open(request, timeout=_TIMEOUT_S) as response:
+            with self._opener.open(request, timeout=self._timeout_s) as response:
                 status, content = response.status, response.read(_MAX_RESPONSE_BYTES + 1)
         except OSError as error:
             raise self._fail(url, str(getattr(error, "reason", None) or error)) from None

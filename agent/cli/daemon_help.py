@@ -16,6 +16,7 @@ HELP: Mapping[str, str] = {
     "tlscert": "the daemon's TLS certificate",
     "tlskey": "the daemon's TLS private key",
     "allow-plain-tcp": "accept plain TCP on any address: any client gets root access",
+    "dashboard": "serve the dashboard on the TLS port; it needs an access policy",
     "debug": "enable debug logging, like --log-level debug",
     "metrics-addr": "address on which to serve /metrics for Prometheus",
     "log-level": "lowest level in the daemon's log: debug, info, warn, error or fatal",

@@ -68,6 +68,7 @@ class DaemonConfig:
     settings: Settings
     addresses: tuple[Address, ...]
     access: ListenerAccess
+    has_dashboard: bool = False
     pidfile: Path | None = None
     log_level: str = "info"
     log_format: str = "text"
@@ -157,6 +158,7 @@ def build_config(
             # Drop the legacy behaviour once the daemon has started without it, so that a CA file
             # that goes missing later does not open the port to anonymous clients.
             origin=msgspec.structs.replace(origin, allows_anonymous_tls=allows_anonymous_tls),
+            has_dashboard=_check_dashboard(options, has_tls_port=has_tcp and tls is not None),
             pidfile=Path(options.pidfile) if options.pidfile else None,
             log_level=check_choice("log-level", or_default(options.log_level, "info"), LOG_LEVELS),
             log_format=check_choice(
@@ -196,6 +198,17 @@ def _detect_absent_features() -> frozenset[str]:
 
 def _is_empty(key: str, value: object) -> bool:
     return value in ("", [], {}) or (key == "mtu" and value == 0)
+
+
+def _check_dashboard(options: DaemonOptions, *, has_tls_port: bool) -> bool:
+    """Return whether the dashboard is on. Errors: InvalidConfiguration."""
+    is_on = or_default(options.dashboard, default=False)
+    if is_on and not has_tls_port:
+        raise InvalidConfiguration(
+            "dashboard: it needs a TLS port: add tcp://HOST:PORT to hosts, and set tlsverify, "
+            "tlscert and tlskey"
+        )
+    return is_on
 
 
 def _check_features(options: DaemonOptions) -> list[str]:

@@ -38,7 +38,8 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     """The options from the configuration file and the flags; UNSET if given in neither.
 
     The names are dockerd's, except for allow-plain-tcp, allow-service-privileges, audit-log-*,
-    auto-unlock, firewall-table, log-format, monitor-cgroup, monitor-path and trust-policy.
+    auto-unlock, dashboard, firewall-table, log-format, monitor-cgroup, monitor-path and
+    trust-policy.
     """
 
     hosts: list[str] | UnsetType = UNSET
@@ -52,6 +53,7 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     tlscert: str | UnsetType = UNSET
     tlskey: str | UnsetType = UNSET
     allow_plain_tcp: bool | UnsetType = UNSET
+    dashboard: bool | UnsetType = UNSET
     debug: bool | UnsetType = UNSET
     builder: BuilderOption | UnsetType = UNSET
     metrics_addr: str | UnsetType = UNSET

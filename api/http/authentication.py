@@ -53,7 +53,8 @@ class AuthenticationGate:
         if self._is_unknown(principal):
             self._accepted_tokens.discard(principal)
             await self._require_public(principal, scope["method"], scope["path"])
-            receive = await _buffer_body(scope, receive)
+            # Read here, so that a slow client holds no connection to the manager.
+            receive = replay_body(await read_public_body(Request(scope, receive)), receive)
         elif ON_AUTHENTICATED_KEY in state and principal.kind is not PrincipalKind.ANONYMOUS:
             state[ON_AUTHENTICATED_KEY]()
         await self._app(scope, receive, send)
@@ -113,11 +114,10 @@ async def limit_failures(limiter: FailureLimiter, address: str) -> AsyncIterator
     limiter.release_turn(address)
 
 
-async def _buffer_body(scope: Scope, receive: Receive) -> Receive:
-    """Read a login's body here, so that a slow client holds no connection to the manager."""
+async def read_public_body(request: Request, limit_bytes: int = MAX_PUBLIC_BODY_BYTES) -> bytes:
+    """Read the body of an unknown client. Errors: BodyTooLarge; ClientDisconnect if it is slow."""
     try:
         async with asyncio.timeout(_BODY_TIMEOUT_S):
-            body = await read_body(Request(scope, receive), MAX_PUBLIC_BODY_BYTES)
+            return await read_body(request, limit_bytes)
     except TimeoutError:
         raise ClientDisconnect from None
-    return replay_body(body, receive)

@@ -44,13 +44,13 @@ def take_bearer_token(scope: Scope) -> None:
     headers[:] = [header for header in headers if header[0] != AUTHORIZATION_HEADER]
     token = next(filter(None, tokens), None)
     if token is not None and scope["client"] is not None:
-        address = scope["client"][0]
-        scope["state"][PRINCIPAL_KEY] = Principal(
-            PrincipalKind.TOKEN,
-            address,
-            address=address,
-            credential_id=compute_credential_id(token),
-        )
+        scope["state"][PRINCIPAL_KEY] = identify_token(token, scope["client"][0])
+
+
+def identify_token(token: bytes, address: str) -> Principal:
+    """Return the principal of a TCP client that has sent a token, which may be invalid."""
+    credential_id = compute_credential_id(token)
+    return Principal(PrincipalKind.TOKEN, address, address=address, credential_id=credential_id)
 
 
 def _list_attributes(name: Iterable[Iterable[tuple[str, str]]], key: str) -> tuple[str, ...]:

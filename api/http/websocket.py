@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from starlette.requests import Request
@@ -10,19 +11,28 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from api.errors import Forbidden, Internal, InvalidArgument
-from api.http.hijack import Duplex, get_connection
+from api.http.hijack import get_connection
+
+if TYPE_CHECKING:
+    from api.http.websocket_stream import WebSocketStream
 
 
 class WebSocketResponse(Response):
     """Upgrades the connection to a websocket for `serve`, and closes it when that returns."""
 
     def __init__(
-        self, serve: Callable[[Duplex], Awaitable[None]], key: str, *, is_text: bool = False
+        self,
+        serve: Callable[[WebSocketStream], Awaitable[None]],
+        key: str,
+        *,
+        is_text: bool = False,
+        header_lines: str = "",
     ) -> None:
         super().__init__()
         self._is_text = is_text
         self._serve = serve
         self._key = key
+        self._header_lines = header_lines
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Hijack the connection, complete the handshake, and run `serve`."""
@@ -34,7 +44,7 @@ class WebSocketResponse(Response):
             raise Internal("the connection to this client cannot be hijacked")
         head = (
             "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
-            f"Sec-WebSocket-Accept: {accept_key(self._key)}\r\n"
+            f"Sec-WebSocket-Accept: {accept_key(self._key)}\r\n{self._header_lines}"
         )
         stream = WebSocketStream(await connection.hijack(head.encode()), is_text=self._is_text)
         try:

@@ -72,6 +72,14 @@ class WebSocketStream:
         frame[0] = _FIN | self._opcode
         await self._raw.write(bytes(frame))
 
+    async def write_text(self, text: str) -> None:
+        """Send one text frame. Errors: ConnectionError."""
+        await self._raw.write(bytes(self._encoder.send_data(text)))
+
+    async def ping(self) -> None:
+        """Send a ping, which keeps an idle connection open. Errors: ConnectionError."""
+        await self._raw.write(bytes(self._encoder.ping()))
+
     async def flush(self) -> None:
         """Wait until the kernel has accepted all written data."""
         await self._raw.flush()
@@ -87,10 +95,10 @@ class WebSocketStream:
         """Close the connection."""
         self._raw.close()
 
-    async def finish(self) -> None:
+    async def finish(self, code: int = CloseReason.NORMAL_CLOSURE) -> None:
         """Send a close frame, unless the WebSocket is closed. Errors: ConnectionError."""
         if not self._closed.is_set():
-            await self._raw.write(bytes(self._encoder.close(CloseReason.NORMAL_CLOSURE)))
+            await self._close_with(code)
 
     async def _receive(self, data: bytes) -> None:
         if not data:

@@ -14,12 +14,12 @@ from contextlib import suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from typing import Final
-from urllib.parse import parse_qsl, urlencode, urlsplit
+from urllib.parse import parse_qsl, urlsplit
 
 from api.errors import Unauthenticated, Unavailable
 from api.oidc import ProviderUnavailable, is_loopback_redirect
-from api.oidc_client import ProviderClient, ProviderRefused
-from api.oidc_code_flow import begin_authorization
+from api.oidc_client import ProviderClient
+from api.oidc_code_flow import build_authorization_url, redeem_code
 from api.types.providers import ProviderMetadata
 from client.output.terminal import print_error
 
@@ -42,24 +42,16 @@ def run_browser_flow(client: ProviderClient, metadata: ProviderMetadata, nonce: 
 
     Errors:  Unauthenticated, Unavailable.
     """
-    provider, endpoint = client.provider, metadata.authorization_endpoint
-    if not (endpoint and is_loopback_redirect(provider.RedirectURI)):
+    provider = client.provider
+    if not is_loopback_redirect(provider.RedirectURI):
         raise ProviderUnavailable(provider.Name, "it offers no login in a browser")
-    parameters, verifier = begin_authorization(provider, nonce)
     with _RedirectServer(provider.RedirectURI) as server:
-        parameters |= {"response_type": "code", "redirect_uri": server.uri, "state": server.state}
-        url = f"{endpoint}{'&' if '?' in endpoint else '?'}{urlencode(parameters)}"
+        url, verifier = build_authorization_url(provider, metadata, server.uri, server.state, nonce)
         print_error(f"To log in, open this address in a browser on this machine:\n{url}")
         if has_browser():  # in a thread, since some browsers return only when they are closed
             threading.Thread(target=webbrowser.open, args=(url,), daemon=True).start()
         response = server.wait_for_response()
-    if response.get("iss", provider.Issuer) != provider.Issuer:  # RFC 9207
-        raise Unauthenticated(f"the browser returned from another provider than {provider.Name}")
-    if "code" not in response:
-        error, description = response.get("error", "no code"), response.get("error_description", "")
-        raise ProviderRefused(provider.Name, error, description)
-    form = {"code": response["code"], "redirect_uri": server.uri, "code_verifier": verifier}
-    return client.request_id_token(metadata, {"grant_type": "authorization_code", **form})
+    return redeem_code(client, metadata, response, server.uri, verifier)
 
 
 class _RedirectServer(socketserver.ThreadingTCPServer):

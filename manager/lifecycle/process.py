@@ -96,8 +96,8 @@ async def run_process(
             socket = listen_on_socket(options.socket)
             await stack.enter_async_context(serve_http(api, socket, is_behind_daemon=has_daemon))
             if options.hosts:
-                docker_api = standalone_api.DockerApiApp(
-                    api, lambda: api.app is unlocker.app, access
+                docker_api = _create_network_app(
+                    options, api, lambda: api.app is unlocker.app, access, get_authority
                 )
                 listeners = listen(options.hosts, ListenerAccess(tls=options.tls))
                 server = serve_http(docker_api, listeners, get_authority=get_authority)
@@ -126,6 +126,22 @@ async def run_process(
 
         with tuned_gc(manager.store):
             await manager.run(serve_api, stop)
+
+
+def _create_network_app(
+    options: ManagerOptions,
+    api: ASGIApp,
+    is_locked: Callable[[], bool],
+    access: AccessControl,
+    get_authority: GetAuthority,
+) -> ASGIApp:
+    """Return the application of the TCP ports: the Docker API, and the dashboard if it is on."""
+    app = standalone_api.DockerApiApp(api, is_locked, access)
+    if not options.has_dashboard:
+        return app
+    from dashboard.hosted.app import HostedDashboard  # noqa: PLC0415 - off by default
+
+    return HostedDashboard(app, has_policy=lambda: get_authority() is not None, is_locked=is_locked)
 
 
 async def _prepare_standalone(

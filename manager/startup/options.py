@@ -50,6 +50,7 @@ class ManagerOptions:
     auto_unlock: AutoUnlockSettings | None = None
     hosts: tuple[Address, ...] = ()
     tls: TlsFiles | None = None
+    has_dashboard: bool = False
     health: str = ""
     registry_config: Path | None = None
     audit_dir: Path | None = None
@@ -164,6 +165,8 @@ def parse_options(arguments: Sequence[str]) -> ManagerOptions:
     values["tls"] = _parse_tls_files(
         parser, [values.pop(name) for name in ("tlscert", "tlskey", "tlscacert")]
     )
+    if values["has_dashboard"] and not (values["hosts"] and values["tls"]):
+        parser.error("--dashboard needs a TLS port: add --host, --tlscert and --tlskey")
     return ManagerOptions(**values)
 
 
@@ -213,6 +216,12 @@ def _add_listener_flags(parser: argparse.ArgumentParser) -> None:
         ("tlscacert", "the CA that signs client certificates"),
     ):
         group.add_argument(f"--{name}", type=Path, metavar="FILE", help=f"{help_text}, PEM")
+    group.add_argument(
+        "--dashboard",
+        dest="has_dashboard",
+        action="store_true",
+        help="serve the dashboard on the TLS port; it needs an access policy",
+    )
     group.add_argument(
         "--health",
         type=_parse_host_port,

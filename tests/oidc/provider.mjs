@@ -1,11 +1,11 @@
 // npm's oidc-provider with the public client "skep". It accepts any password.
-//   node provider.mjs PACKAGE_DIRECTORY IP PORT
+//   node provider.mjs PACKAGE_DIRECTORY IP PORT [REDIRECT_URI...]
 // The working directory has the TLS certificate, key.json, and accounts.json, which tests change.
 import { readFileSync } from "node:fs";
 import { createServer } from "node:https";
 import { createRequire } from "node:module";
 
-const [packages, ip, port] = process.argv.slice(2);
+const [packages, ip, port, ...redirectUris] = process.argv.slice(2);
 const { default: Provider } = await import(createRequire(`${packages}/`).resolve("oidc-provider"));
 const readJson = (name) => JSON.parse(readFileSync(name));
 
@@ -15,7 +15,7 @@ const provider = new Provider(`https://${ip}:${port}`, {
       client_id: "skep",
       application_type: "native",
       token_endpoint_auth_method: "none",
-      redirect_uris: ["http://127.0.0.1/callback"],
+      redirect_uris: ["http://127.0.0.1/callback", ...redirectUris],
       grant_types: ["authorization_code", "urn:ietf:params:oauth:grant-type:device_code"],
     },
   ],

@@ -7,7 +7,7 @@ import shlex
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -84,8 +84,11 @@ class IssuerServer:
         return "ready\n" in log
 
 
+@dataclass
 class PersonProvider(IssuerServer):
     """npm's oidc-provider. Its client is `skep`, and its scopes are `profile` and `groups`."""
+
+    redirect_uris: Sequence[str] = ()
 
     def set_account(self, account: str, groups: Sequence[str] = (), name: str = "") -> None:
         """Add or change an account. `account` is its subject, and by default its name."""
@@ -96,7 +99,8 @@ class PersonProvider(IssuerServer):
 
     def _build_command(self) -> list[str | Path]:
         node = require_program("node", "oidc")
-        return [node, _HERE / "provider.mjs", node.parents[2], self.ip, str(self.port)]
+        arguments = [node.parents[2], self.ip, str(self.port), *self.redirect_uris]
+        return [node, _HERE / "provider.mjs", *arguments]
 
 
 class JobIssuer(IssuerServer):
@@ -126,7 +130,7 @@ Server = TypeVar("Server", bound=IssuerServer)
 
 
 @contextmanager
-def run_issuer(kind: type[Server], lan: Lan | None = None) -> Iterator[Server]:
+def run_issuer(kind: Callable[..., Server], lan: Lan | None = None) -> Iterator[Server]:
     """Run a server while the block runs. On a LAN, only the hosts can reach it."""
     ip, enter = ("127.0.0.1", ()) if lan is None else lan.add_server_address()
     with tempfile.TemporaryDirectory(prefix="skep-oidc-") as directory:

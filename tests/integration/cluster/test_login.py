@@ -1,4 +1,4 @@
-"""Logins on two managers and a worker: docs/login.md, revocation, forged headers, and ssh."""
+"""Logins on two managers and a worker: the manual, revocation, forged headers, ssh, dashboard."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ from pki.certificates import new_csr
 from pki.keys import new_key
 from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.fakes.web_certificates import make_certificate
+from tests.hosted_dashboard import PageClient
 from tests.integration.cluster.access import (
     SKEP,
     TLS_PORT,
@@ -57,6 +58,8 @@ def swarm() -> Iterator[Cluster]:
         add_tls_ports(hosts)
         paths = {"/etc/skep": str(follower.root)}
         settings = json.loads(example("login.md", "daemon", paths))
+        settings |= json.loads(example("dashboard-hosting.md", "daemon"))
+        worker.flags = (*worker.flags, "--dashboard")
         follower.flags = (*flags, "--host", settings.pop("hosts")[1])
         (follower.root / "daemon.json").write_text(json.dumps(settings))
         create_swarm(hosts, managers=2, heartbeat="5s")
@@ -214,6 +217,73 @@ def test_users_certificate_does_not_open_the_managers_port(swarm: Cluster) -> No
         preface = b""
 
     assert preface == b""
+
+
+def open_dashboard(host: Host) -> PageClient:
+    context = ssl.create_default_context(cafile=get_ca_file(host))
+    return PageClient(f"{host.address}:{TLS_PORT}", lambda: connect(host, TLS_PORT), context)
+
+
+def test_dashboard_is_off_by_default_and_refused_on_a_worker(swarm: Cluster) -> None:
+    assert request_over_tls(swarm[0], "GET", "/dashboard/session")[0] == 404
+    assert "not a swarm manager" in open_dashboard(swarm[2]).request("GET", "").message
+
+
+def test_manual_gives_a_viewer_a_dashboard_session(swarm: Cluster, container: str) -> None:
+    page = open_dashboard(swarm[1])
+    words = shell.run(swarm[1], example("dashboard-hosting.md", "token")).split()
+    page.log_in(Token=next(word for word in words if word.startswith("skep_once_")))
+
+    assert page.request("GET", "api/services/shop_web").status == 200
+    assert page.request("POST", f"api/containers/{container}/exec", {"Cmd": ["sh"]}).status == 403
+    with page.open_stream("api/cluster/event-stream") as stream:
+        assert "session" in shell.run(swarm[1], example("dashboard-hosting.md", "sessions"))
+        stream.wait_closed()
+    assert stream.status == {"Status": 200}
+
+
+@pytest.mark.parametrize("node", ["remote", "local"])
+def test_dashboard_terminal_is_audited_and_ends_with_its_session(
+    swarm: Cluster, container: str, node: str
+) -> None:
+    follower, page = swarm[1], open_dashboard(swarm[1])
+    call_as_root(follower, "POST", "/cluster/access/users", {"Name": node})
+    follower.skep("grant", "add", "admin", f"--user={node}", "--scope=*")
+    page.log_in(Token=create_token(follower, node))
+    if node == "local":
+        load_busybox([follower])
+        container = follower.docker("run", "-d", "--init", "busybox", "sleep", "1d").stdout.strip()
+    spec = {"Cmd": ["sh"], "Tty": True, "AttachStdin": True, "AttachStdout": True}
+    first, second = (
+        "api/exec/" + page.request("POST", f"api/containers/{container}/exec", spec).json()["Id"]
+        for _ in range(2)
+    )
+
+    with page.open_stream(f"{first}/start") as terminal:
+        terminal.read_until(b"# ")
+        assert page.request("POST", f"{first}/resize?h=31&w=97").status == 200
+        terminal.send(b"stty size; exit 3\n")
+        assert (terminal.wait_closed(), b"31 97" in terminal.output) == (1000, True)
+    assert page.request("GET", f"{first}/json").json()["ExitCode"] == 3
+    with page.open_stream(f"{second}/start") as terminal:
+        terminal.read_until(b"# ")
+        assert page.request("DELETE", "session").status == 204
+        terminal.wait_closed()
+
+    records = follower.get(f"/cluster/audit?user={node}")["Records"]
+    assert {"SessionLogin", "ExecStart", "Logout"} <= {record["Operation"] for record in records}
+    assert {record["From"] for record in records} == {follower.address}
+
+
+def test_browsers_certificate_gives_no_rights(swarm: Cluster) -> None:
+    page, directory = open_dashboard(swarm[1]), log_in(swarm[1], "ivan", "shop").tls_dir
+    page.context.load_cert_chain(directory / "cert.pem", directory / "key.pem")
+
+    assert page.request("GET", "/services/shop_web", Origin="").status == 200
+    assert page.request("GET", "api/services/shop_web").status == 401
+    assert page.request("GET", "/services/shop_web").status == 403
+    link = {"Origin": "", "Sec-Fetch-Site": "cross-site"}
+    assert page.request("GET", "/services/shop_web", **link).status == 403
 
 
 def test_failed_logins_are_limited_across_managers_without_a_lockout(swarm: Cluster) -> None:

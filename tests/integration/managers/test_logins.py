@@ -53,7 +53,7 @@ class Site:
 def create_site(directory: Path) -> Site:
     site, server = (
         Site(ManagerProcess(directory / "m1"), directory, free_port()),
-        make_certificate("127.0.0.1"),
+        make_certificate("127.0.0.1", "skep.localhost"),
     )
     (directory / "server.pem").write_bytes(server.pem)
     (directory / "ca.pem").write_bytes(server.chain)

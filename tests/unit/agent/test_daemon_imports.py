@@ -22,7 +22,7 @@ def list_loaded(code: str, prefixes: tuple[str, ...]) -> list[str]:
 
 
 def test_member_of_a_swarm_imports_neither_guards_nor_fastapi_nor_grpcio():
-    prefixes = (*GUARDS, *UNUSED_LIBRARIES, "fastapi", "grpc", "pydantic", "manager")
+    prefixes = (*GUARDS, *UNUSED_LIBRARIES, "fastapi", "grpc", "pydantic", "manager", "dashboard")
 
     assert list_loaded("import agent.daemon, agent.node_wiring", prefixes) == []
 
@@ -46,7 +46,7 @@ def test_idle_manager_imports_no_feature():
     features = ("manager.routes.stacks", "manager.stacks.loop", "manager.standalone.api")
     libraries = (*UNUSED_LIBRARIES, "grpc", "promql_parser", "pydantic.v1")
 
-    assert list_loaded("import manager.wiring", (*features, *libraries)) == []
+    assert list_loaded("import manager.wiring", (*features, "dashboard", *libraries)) == []
 
 
 def test_every_lazy_module_loads():

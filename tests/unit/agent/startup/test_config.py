@@ -221,3 +221,9 @@ def test_empty_values_are_defaults() -> None:
 
 def test_label_may_be_repeated() -> None:
     assert ("a=b", "a=b") == build_config({"labels": ["a=b", "a=b"]}).settings.labels
+
+
+@pytest.mark.parametrize("values", [{}, {"hosts": ["tcp://127.0.0.1:2375"]}, {"tlsverify": True}])
+def test_dashboard_needs_a_tls_port(values: dict[str, Any]) -> None:
+    with pytest.raises(InvalidConfiguration, match="dashboard: it needs a TLS port"):
+        build_config({"dashboard": True, **values})

@@ -33,6 +33,7 @@ def test_init_and_join_exclude_one_another(capsys: pytest.CaptureFixture[str]) -
         (("--peer", "0.0.0.0:2377", "--init"), "not allowed"),
         (("--host", "unix:///x.sock"), "is not tcp://HOST:PORT"),
         (("--tlscert", "c.pem"), "must be given together"),
+        (("--dashboard", "--host", "tcp://127.0.0.1:2375"), "needs a TLS port"),
     ],
 )
 def test_invalid_flag_combinations_are_refused(
