@@ -50,6 +50,8 @@ api:
   clientSecret: ""
   # kubernetes: these Secrets have ca.crt, tls.crt and tls.key instead, as those of cert-manager.
   secretFormat: docker
+  # Serve the dashboard at /dashboard/ on the API's port. It needs an access policy.
+  dashboard: false
 
 agents:
   enabled: true

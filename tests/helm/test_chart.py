@@ -179,6 +179,13 @@ def test_managers_use_the_registries_of_the_agents() -> None:
     assert json.loads(settings["registries.json"]) == registries
 
 
+@pytest.mark.parametrize("values", [{}, {"api": {"dashboard": True}}])
+def test_managers_serve_the_dashboard_only_on_request(values: dict[str, Any]) -> None:
+    pod = _render(values)["StatefulSet", "hive-skep"]["spec"]["template"]["spec"]
+
+    assert ("--dashboard" in pod["containers"][0]["args"]) == bool(values)
+
+
 def test_containers_outlive_the_agents_pod() -> None:
     """Containers and monitors use the host's cgroups, because a pod's cgroup is killed with it."""
     pod = _render({})["DaemonSet", "hive-skep-agents"]["spec"]["template"]["spec"]

@@ -99,6 +99,9 @@ spec:
             - --tlscert=/etc/skep/tls/cert.pem
             - --tlskey=/etc/skep/tls/key.pem
             - --tlscacert=/etc/skep/tls/ca.pem
+            {{- if .Values.api.dashboard }}
+            - --dashboard
+            {{- end }}
             - --health=0.0.0.0:9323
             - --log-format=json
             - --log-level={{ .Values.managers.logLevel }}
