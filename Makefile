@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
+.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -8,6 +8,7 @@ TESTS ?= tests
 WORKERS ?= 3
 SPREAD = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 WITH_DOCKER = docker=$$(packaging/docker_cli.sh) && export PATH="$$(dirname "$$docker"):$$PATH";
+NPM_RUN = npm --prefix dashboard/web --no-update-notifier run
 export PYTHON
 
 help: ## list the targets
@@ -36,11 +37,15 @@ upgrade: ## restart the node with what is checked out, or TO=COMMIT; containers 
 environment:
 	@packaging/environment.sh dev
 
+dashboard-tools:
+	@packaging/dashboard_tools.sh
+
 test-environment:
 	@packaging/system_packages.sh test
 	@packaging/environment.sh dev
 	@packaging/docker_plugins.sh >/dev/null || echo "Without docker's plugins buildx and compose, tests of docker build are skipped." >&2
 	@packaging/other_builders.sh docker-26.1
+	@packaging/dashboard_tools.sh || echo "Without dashboard/web/node_modules, the tests that need axe-core are skipped." >&2
 	@for part in traefik vault postgresql cosign notation oidc; do \
 		packaging/client_programs.sh $$part || echo "Without $$part, the tests that need it are skipped." >&2; \
 	done
@@ -75,19 +80,25 @@ test-vm: environment ## run kernel-dependent tests in a virtual machine with Deb
 	@packaging/system_packages.sh test
 	@packaging/vm_tests.sh $(if $(filter-out tests,$(TESTS)),$(TESTS))
 
-lint: environment ## ruff, mypy --strict, layers, fresh stubs
+lint: environment dashboard-tools ## ruff, mypy --strict, layers, tsc, biome, fresh generated files
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 	packaging/protos.sh --check
+	$(NPM_RUN) lint
+	$(NPM_RUN) build -- --check
 
 type: environment ## mypy --strict alone
 	$(BIN)/mypy
 
-format: environment ## format the code with ruff
+format: environment dashboard-tools ## format the code with ruff and biome
 	$(BIN)/ruff check --fix-only .
 	$(BIN)/ruff format .
+	$(NPM_RUN) format
+
+dashboard: dashboard-tools ## build dashboard/static from dashboard/web
+	$(NPM_RUN) build
 
 protos: environment ## generate the gRPC stubs
 	packaging/protos.sh
@@ -185,5 +196,5 @@ bench-install: environment ## measure the package, the daemon's start, a migrati
 
 clean: ## remove the files of builds and tests
 	rm -rf build dist .venv *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis \
-		.import_linter_cache
+		.import_linter_cache dashboard/web/node_modules
 	find . -name __pycache__ -prune -exec rm -rf {} +

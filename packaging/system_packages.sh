@@ -4,6 +4,7 @@
 #   system_packages.sh cluster   also for `make cluster`
 #   system_packages.sh test      also for the tests; a missing one is only reported
 #   system_packages.sh bench     also for the benchmarks
+#   system_packages.sh dashboard only for building and linting the dashboard
 # Installs through apt as root; otherwise prints which packages to install.
 set -euo pipefail
 
@@ -21,25 +22,35 @@ has_library() { # on some systems ldconfig is only on root's PATH
 }
 is_static_busybox() { [ -x /bin/busybox ] && ! ldd /bin/busybox 2>/dev/null | grep -F '=>'; }
 has_init() { has docker-init || has tini || has catatonit; }
-
-need runc has runc
-need conmon has conmon
-need nftables has nft
-need libnftables1 has_library libnftables.so.1
-need iproute2 has ip
-need procps has ps
-need busybox-static is_static_busybox
-need tini has_init
-need curl has curl
-need ca-certificates test -d /etc/ssl/certs
 has_server() { has "$1" || [ -x "/usr/sbin/$1" ]; }
-need haproxy has_server haproxy
+
+if [ "$purpose" = dashboard ]; then
+    need nodejs has node
+    need npm has npm
+else
+    need runc has runc
+    need conmon has conmon
+    need nftables has nft
+    need libnftables1 has_library libnftables.so.1
+    need iproute2 has ip
+    need procps has ps
+    need busybox-static is_static_busybox
+    need tini has_init
+    need curl has curl
+    need ca-certificates test -d /etc/ssl/certs
+    need haproxy has_server haproxy
+    if [ "$purpose" != run ]; then need slirp4netns has slirp4netns; fi
+fi
 if [ "$purpose" = bench ]; then
     need wrk has wrk
     need iperf3 has iperf3
     need nghttp2-client has h2load
 fi
-if [ "$purpose" != run ]; then need slirp4netns has slirp4netns; fi
+# Ubuntu has Chromium only as a snap.
+if [ "$purpose" = test ] && ! grep -qsE '^ID(_LIKE)?=.*ubuntu' /etc/os-release; then
+    need chromium has chromium
+    need fonts-inter test -d /usr/share/fonts/opentype/inter
+fi
 if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     need crun has crun
     need docker-registry has docker-registry

@@ -194,7 +194,7 @@ fetch_qemu
 version=$(basename "$cache"/kernel/lib/modules/*)
 make_initramfs
 # This takes seconds on the host, and minutes in the guest.
-.venv/bin/python -m compileall -q process api client protos transport pki registry signatures vault engine manager agent tests || true
+.venv/bin/python -m compileall -q -x dashboard/web process api dashboard client protos transport pki registry signatures vault engine manager agent tests || true
 docker=$(packaging/docker_cli.sh || true)
 if [ "${1:-}" = --shell ]; then
     write_init <<<"cd '$repository'; $2"

@@ -29,6 +29,7 @@ _SKEP_PACKAGES = (
     "process",
     "api",
     "client",
+    "dashboard",
     "agent",
     "engine",
     "manager",

@@ -43,6 +43,7 @@ add_skep() { # as a wheel would install it, without the wheel
     local about=$site/skep_engine-$version.dist-info
     mkdir -p "$about"
     cp -r process api client engine manager agent protos transport pki registry signatures vault "$site/"
+    tar -c --exclude=dashboard/web dashboard | tar -x -C "$site"
     find "$site" -name __pycache__ -prune -exec rm -rf {} +
     printf 'Metadata-Version: 2.1\nName: skep-engine\nVersion: %s\n' "$version" >"$about/METADATA"
     git rev-parse --short=7 HEAD >"$site/process/revision" 2>/dev/null || true

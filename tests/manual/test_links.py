@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.manual.pages import ROOT
-from tests.source_packages import PACKAGES
+from tests.source_packages import PACKAGES, find_source_files
 
-DESIGN_PAGES = [page for package in PACKAGES for page in (ROOT / package).rglob("DESIGN.md")]
+DESIGN_PAGES = find_source_files("DESIGN.md")
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *DESIGN_PAGES])
 _SOURCE_PATH = re.compile(rf"`((?:{'|'.join(PACKAGES)}|tests|bench|packaging)/[\w/.-]+)`")
 

@@ -12,6 +12,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from process.version import installed_version
+from tests.source_packages import find_source_files
 
 ROOT = Path(__file__).parents[2]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
@@ -33,8 +34,7 @@ def test_every_imported_library_is_declared() -> None:
     providers = packages_distributions()
     imported = {
         "".join(names)
-        for package in PACKAGES
-        for file in (ROOT / package).rglob("*.py")
+        for file in find_source_files("*.py")
         for names in _IMPORT.findall(file.read_text())
     } - {*PACKAGES}
 

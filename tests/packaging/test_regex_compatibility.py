@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from tests.source_packages import PACKAGES
+from tests.source_packages import find_source_files
 
 ROOT = Path(__file__).parents[2]
 _UNGUARDED_POSSESSIVE_GROUP = re.compile(r"(?<!\|\(\?!\))\)(?:[*+?]|\{[\d,]+\})\+")
@@ -18,8 +18,7 @@ def test_possessive_groups_end_with_a_failing_alternative() -> None:
     """
     unguarded = [
         f"{file.relative_to(ROOT)}:{number}"
-        for package in PACKAGES
-        for file in (ROOT / package).rglob("*.py")
+        for file in find_source_files("*.py")
         for number, line in enumerate(file.read_text().splitlines(), 1)
         if _UNGUARDED_POSSESSIVE_GROUP.search(line)
     ]

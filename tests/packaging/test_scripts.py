@@ -50,3 +50,13 @@ def test_missing_packages_are_named_where_there_is_no_apt(
     assert code == result.returncode
     assert "runc conmon nftables" in result.stderr
     assert ("docker-registry" in result.stderr) == (purpose == "test")
+
+
+def test_dashboard_tools_ask_only_for_node(bare_path: Path) -> None:
+    result = subprocess.run(
+        ["bash", str(PACKAGING / "dashboard_tools.sh")],
+        env={"PATH": str(bare_path)}, capture_output=True, text=True, check=False,
+    )  # fmt: skip
+
+    assert result.returncode == 1
+    assert "are missing: nodejs npm\n" in result.stderr

@@ -16,6 +16,7 @@ from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import Node, answers_ping, wait_until
 from tests.integration.node.systemd_machine import SystemdMachine
 from tests.manual.pages import example
+from tests.source_packages import check_installed_dashboard
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -63,6 +64,13 @@ def test_package_has_the_libraries_that_read_compose_files(machine: SystemdMachi
     command = "echo 'services: {web: {image: busybox}}' | skep stack config -c - shop"
 
     assert "shop_web" in machine.run("sh", "-c", command)
+
+
+def test_package_has_the_dashboard(machine: SystemdMachine) -> None:
+    (folder,) = machine.root.glob("usr/lib/skep/lib/*/site-packages/dashboard")
+
+    check_installed_dashboard(folder)
+    machine.run("/usr/lib/skep/bin/python3", "-Ic", "import client.dashboard.run")
 
 
 def test_requests_wait_and_containers_run_on_while_the_daemon_restarts(
@@ -219,5 +227,7 @@ def _run_node_on(host: Node) -> None:
     assert "hi\n" == inner.docker("run", "--rm", "-m=32m", "busybox", "echo", "hi").stdout
     inner.docker("swarm", "init", "--advertise-addr=eth0")
     assert "Leader" in inner.docker("node", "ls").stdout
+    host.docker("cp", "node:/usr/lib/skep/lib/python3.11/site-packages/dashboard", str(host.root))
+    check_installed_dashboard(host.root / "dashboard")
     host.docker("stop", "-t=60", "node")
     assert 0 == host.inspect("node")["State"]["ExitCode"]

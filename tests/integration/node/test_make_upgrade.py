@@ -86,6 +86,8 @@ def clone(tmp_path: Path) -> Iterator[Clone]:
         clone.commit("old")
         clone.git("rm", "-rq", "--ignore-unmatch", "skep-0.1.0.dist-info", *SOURCE)
         subprocess.run(["cp", "-r", *SOURCE, str(directory)], cwd=REPOSITORY, check=True)
+        without_web = shutil.ignore_patterns("web")
+        shutil.copytree(REPOSITORY / "dashboard", directory / "dashboard", ignore=without_web)
         clone.commit("new")
         try:
             yield clone

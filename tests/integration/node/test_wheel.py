@@ -11,6 +11,7 @@ import pytest
 from tests.integration.cluster.lan import run
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.debian import REPOSITORY
+from tests.source_packages import check_installed_dashboard
 
 
 @pytest.mark.timeout(600)
@@ -34,3 +35,22 @@ def test_installation_from_a_git_url_runs_a_container(tmp_path: Path, monkeypatc
     assert run(python, "-c", "import agent; print(agent.__file__)").startswith(str(home))
     assert "Skep can run here." in run(str(home / "bin/skep"), "check")
     assert {"skep.service", "docs"} <= {path.name for path in (home / "share/skep").iterdir()}
+    # The commit's files, which may differ from those of the working tree.
+    committed = run("git", "-C", str(REPOSITORY), "ls-tree", "-r", "--name-only", "HEAD",
+                    "dashboard/static").split()  # fmt: skip
+    assert "dashboard/static/index.html" in committed
+    assert [name for name in committed if not (site / name).is_file()] == []
+    assert not (site / "dashboard/web").exists()
+
+
+def test_source_distribution_has_the_dashboard(tmp_path: Path) -> None:
+    # The other packages would only make the build slow.
+    for name in ("pyproject.toml", "README.md", "LICENSE", "dashboard"):
+        (tmp_path / name).symlink_to(REPOSITORY / name)
+    code = "from setuptools.build_meta import build_sdist; build_sdist('.')"
+
+    run("env", "-C", str(tmp_path), sys.executable, "-c", code)
+
+    (archive,) = tmp_path.glob("*.tar.gz")
+    run("tar", "-C", str(tmp_path), "-xf", str(archive))
+    check_installed_dashboard(tmp_path / archive.name.removesuffix(".tar.gz") / "dashboard")

@@ -9,7 +9,7 @@ import pytest
 
 from api.errors import NotFound, SkepError, Unavailable
 from process.error_groups import first_error, unwrap_group
-from tests.source_packages import PACKAGES
+from tests.source_packages import PACKAGES, find_source_files
 
 _ROOT = Path(__file__).parents[3]
 
@@ -32,7 +32,7 @@ def test_nothing_is_raised_in_except_star(package: str) -> None:
     """Python before 3.11.4 wraps it into a group (cpython issue 103590)."""
     wrapped = [
         f"{path.relative_to(_ROOT)}:{inner.lineno}"
-        for path in (_ROOT / package).rglob("*.py")
+        for path in find_source_files("*.py", [package])
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.TryStar)
         for handler in node.handlers
