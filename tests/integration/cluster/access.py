@@ -111,14 +111,14 @@ def request_over_tls(
     return _exchange(connection, method, target, body, headers or {})
 
 
-def connect(host: Host, port: int) -> socket.socket:
+def connect(host: Host, port: int, address: str = "") -> socket.socket:
     """Connect to a port of a host, from the host's own network namespace."""
     namespace = Path(f"/run/netns/{host.network.namespace(host.number)}")
 
     def connect_in_namespace() -> socket.socket:
         with namespace.open() as file:
             assert ctypes.CDLL(None).setns(file.fileno(), 0) == 0
-        return socket.create_connection((host.address, port), _TIMEOUT_S)
+        return socket.create_connection((address or host.address, port), _TIMEOUT_S)
 
     with ThreadPoolExecutor(1) as thread:  # the thread keeps the namespace, and then ends
         return thread.submit(connect_in_namespace).result()

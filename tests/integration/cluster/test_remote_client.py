@@ -8,12 +8,14 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
 from tests.certificates import make_certificates
+from tests.integration.cluster.access import connect
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.services import (
     create_service,
@@ -23,6 +25,8 @@ from tests.integration.cluster.services import (
 )
 from tests.integration.cluster.sshd import SSHD, serve_ssh
 from tests.integration.cluster.swarm import create_swarm, leader_of
+from tests.integration.node.node import wait_until
+from tests.loopback_dashboard import PageClient
 from tests.manual import shell
 from tests.manual.pages import example
 
@@ -183,6 +187,42 @@ with api.hijack("POST", f"/exec/{{exec_id}}/start", body={{}}) as stream:
     assert received == data
 
 
+@contextmanager
+def open_dashboard(laptop: Laptop, flag: str) -> Iterator[PageClient]:
+    command = example("cli.md", "dashboard", {"--context prod": flag})
+    process = laptop.start(f"exec {command.strip()} --no-open")
+    try:
+        address = next(line for line in process.stdout if line.startswith("http://"))
+        page = PageClient(address, lambda port: connect(laptop.swarm[1], port, "127.0.0.1"))
+        page.log_in()
+        yield page
+    finally:
+        process.terminate()
+        output = shell.finish(process, exit_code=130)
+    assert output == ""
+
+
+@pytest.mark.parametrize("context", ["prod", "prod-tls"])
+def test_dashboard_relays_events_and_a_terminal(context: str, laptop: Laptop) -> None:
+    node, name = laptop.swarm[1], f"dashboard-{context}"
+    config = {"Cmd": ["sh"], "Tty": True, "AttachStdin": True, "AttachStdout": True}
+    placement = f"--constraint=node.hostname=={laptop.swarm[2].hostname}"
+    with open_dashboard(laptop, f"--context {context}") as page:
+        with page.open_stream("/cluster/event-stream") as events:
+            assert events.read_status() == {"Status": 200}
+            create_service(node, name, placement, "busybox", "sleep", "1d")
+            events.read_until(name.encode())
+        wait_for_tasks(node, name, 1)
+        exec_id = page.call(f"POST /containers/{name}.1/exec", config).json()["Id"]
+        with page.open_stream(f"/exec/{exec_id}/start") as terminal:
+            assert terminal.read_status() == {"Status": 200}
+            terminal.send(b"echo is-$((6 * 7)); exit\n")
+            output, close_code = terminal.read_to_end()
+
+    assert b"is-42" in output
+    assert close_code == 1000
+
+
 def test_ssh_reaches_a_node_without_the_docker_command(laptop: Laptop) -> None:
     docker, skep = laptop.node_programs / "docker", laptop.node_programs / "skep"
     command = "skep -H ssh://root@node1 cluster status --format json"
@@ -224,3 +264,19 @@ def test_wait_over_ssh_survives_the_loss_of_the_leader(laptop: Laptop) -> None:
     laptop.run("until skep -c prod-tls rollout promote survivor; do sleep 0.2; done")
 
     assert "completed" in shell.finish(watch)
+
+
+def test_dashboard_starts_without_a_leader_and_survives_a_restart(laptop: Laptop) -> None:
+    """The last test of this file: it leaves the cluster without a quorum."""
+    first, node, third = laptop.swarm
+    first.crash()
+    third.crash()
+    wait_until(lambda: node.get("/cluster/overview")["IsStale"], "the loss of the leader")
+    with open_dashboard(laptop, f"-H {node.url}") as page:
+        assert page.call("GET /cluster/status").status == 200
+
+        node.kill()
+        assert page.call("GET /cluster/status").status == 502
+        node.start()
+
+        wait_until(lambda: page.call("GET /cluster/status").status == 200, "the manager")
