@@ -202,7 +202,7 @@ def _is_empty(key: str, value: object) -> bool:
 
 def _check_dashboard(options: DaemonOptions, *, has_tls_port: bool) -> bool:
     """Return whether the dashboard is on. Errors: InvalidConfiguration."""
-    is_on = or_default(options.dashboard, default=False)
+    is_on = options.dashboard is True
     if is_on and not has_tls_port:
         raise InvalidConfiguration(
             "dashboard: it needs a TLS port: add tcp://HOST:PORT to hosts, and set tlsverify, "
