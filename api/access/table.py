@@ -78,6 +78,7 @@ SKEP_OPERATIONS: Final = (
 
     Operation("ServiceLogLines", "GET /services/{id}/log-lines", "logs", "service", MANAGER, STREAM, reach=TARGET),
     Operation("RevisionList", "GET /services/{id}/revisions", "inspect", "service", MANAGER, reach=TARGET),
+    Operation("ServiceDiff", "GET /services/{id}/diff", "inspect", "service", MANAGER, reach=TARGET),
     Operation("RevisionRollback", "POST /services/{id}/revisions/{number}", "update", "service", LEADER, reach=TARGET),
 
     Operation("AccessPolicyInspect", "GET /cluster/access", "inspect", "access", MANAGER, reach=CLUSTER),
@@ -130,6 +131,7 @@ SKEP_OPERATIONS: Final = (
     Operation("StackInspect", "GET /stacks/{name}", "inspect", "stack", MANAGER, reach=TARGET),
     Operation("StackLogs", "GET /stacks/{name}/logs", "logs", "stack", MANAGER, STREAM, reach=TARGET),
     Operation("StackHistory", "GET /stacks/{name}/revisions", "inspect", "stack", MANAGER, reach=TARGET),
+    Operation("StackDiff", "GET /stacks/{name}/diff", "inspect", "stack", MANAGER, reach=TARGET),
     # A plan shows whether a secret has the data that the client sent, so it needs a deploy's right.
     Operation("StackPlan", "POST /stacks/{name}/plan", "update", "stack", LEADER, reach=TARGET),
     Operation("StackDeploy", "POST /stacks/{name}/deploy", "update", "stack", LEADER, reach=TARGET),

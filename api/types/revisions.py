@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct, field
 
 from api.types.services import ServiceSpec
+from api.types.stacks import StackChange
 
 
 class ServiceRevision(Struct, frozen=True, kw_only=True):
@@ -15,3 +16,11 @@ class ServiceRevision(Struct, frozen=True, kw_only=True):
     Author: str
     IsCurrent: bool
     Spec: ServiceSpec = field(default_factory=ServiceSpec)
+
+
+class RevisionDiff(Struct, frozen=True, kw_only=True):
+    """The services that differ between two revisions. From is 0 if no earlier revision is kept."""
+
+    From: int
+    To: int
+    Changes: list[StackChange]

@@ -15,3 +15,9 @@ Query = Annotated[Arguments, Depends(parse_query)]
 def body(kind: type[Any], *, optional: bool = False) -> Any:
     """Return the dependency that decodes a JSON body, as `api.http.bodies.body` does."""
     return Depends(build_body_reader(kind, optional=optional))
+
+
+DIFF_QUERY = {
+    "from": (int, "The older revision; by default the one before `to`."),
+    "to": (int, "The newer revision; by default the newest."),
+}

@@ -14,7 +14,7 @@ from api.http.lists import describe_list, parse_page, respond_with_page
 from api.http.openapi import describe
 from api.http.principals import get_principal
 from api.http.query import Arguments
-from api.types.revisions import ServiceRevision
+from api.types.revisions import RevisionDiff, ServiceRevision
 from api.types.services import Service, ServiceCreateResponse, ServiceSpec, ServiceUpdateResponse
 from api.versions import get_api_version
 from manager.cluster.services.create import create_service
@@ -23,10 +23,11 @@ from manager.cluster.services.list import list_services
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.revisions import list_revisions, roll_back_to_revision
 from manager.cluster.services.update import AuthSource, roll_back_service, update_service
-from manager.routes.arguments import Query, body
+from manager.routes.arguments import DIFF_QUERY, Query, body
 from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
 from manager.routes.service_versions import STATUS_SINCE, restrict_spec_to_version
+from manager.stacks.compare import compare_service_revisions
 
 router = APIRouter()
 
@@ -96,6 +97,13 @@ async def post_service_update(
 async def get_revisions(ref: str, env: Cluster) -> JsonResponse:
     """List a service's revisions, newest first."""
     return JsonResponse(await list_revisions(env, ref))
+
+
+@router.get("/services/{ref}/diff", openapi_extra=describe(RevisionDiff, query=DIFF_QUERY))
+async def get_service_diff(ref: str, env: Cluster, query: Query) -> JsonResponse:
+    """Compare two revisions of a service."""
+    old, new = query.integer("from"), query.integer("to")
+    return JsonResponse(compare_service_revisions(env, ref, old, new))
 
 
 @router.post("/services/{ref}/revisions/{number}", openapi_extra=describe(ServiceUpdateResponse))

@@ -9,7 +9,8 @@ from fastapi import APIRouter, Request
 from api.errors import InvalidArgument
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
-from api.http.principals import get_principal
+from api.http.principals import get_principal, get_rights
+from api.types.revisions import RevisionDiff
 from api.types.stacks import (
     StackDeployRequest,
     StackDeployResponse,
@@ -18,8 +19,9 @@ from api.types.stacks import (
     StackRollbackRequest,
     StackStatus,
 )
-from manager.routes.arguments import Query, body
+from manager.routes.arguments import DIFF_QUERY, Query, body
 from manager.routes.envs import Cluster
+from manager.stacks.compare import compare_stack_revisions
 from manager.stacks.deploy import deploy_stack, plan_stack, roll_back_stack
 from manager.stacks.status import inspect_stack, list_history, list_stacks
 
@@ -46,6 +48,15 @@ async def get_stack(name: str, env: Cluster, query: Query) -> JsonResponse:
 async def get_stack_revisions(name: str, env: Cluster) -> JsonResponse:
     """List a stack's revisions, newest first."""
     return JsonResponse(list_history(env, name))
+
+
+@router.get("/stacks/{name}/diff", openapi_extra=describe(RevisionDiff, query=DIFF_QUERY))
+async def get_stack_diff(name: str, env: Cluster, query: Query, request: Request) -> JsonResponse:
+    """Compare the services of two revisions of a stack."""
+    if (rights := get_rights(request.scope)) is not None:
+        rights.require("inspect", "service", name)
+    old, new = query.integer("from"), query.integer("to")
+    return JsonResponse(compare_stack_revisions(env, name, old, new))
 
 
 @router.post("/stacks/{name}/plan", openapi_extra=describe(StackPlan))
