@@ -1,0 +1,39 @@
+/** Interpret a rollout's status. manager/core/rollout/machine.py has the state machine. */
+
+import type { RolloutStatus } from "~/api/types";
+
+export type RolloutVerb =
+  "promote" | "promote-full" | "complete" | "pause" | "resume" | "abort" | "retry";
+
+export function isActive(state: string): boolean {
+  return !["", "completed", "aborted"].includes(state);
+}
+
+export function isAtGate(rollout: RolloutStatus): boolean {
+  const step = rollout.Steps[rollout.Step - 1];
+  const hasReachedGate = step?.Hold === null && step.Share === rollout.Share && step.Share < 100;
+  return rollout.State === "paused" && !rollout.IsHalted && hasReachedGate;
+}
+
+/** List the commands that make sense in the rollout's state. */
+export function listVerbs(rollout: RolloutStatus): RolloutVerb[] {
+  const stepsLeft = rollout.Steps.length - rollout.Step;
+  const promotions: RolloutVerb[] = [];
+  if (stepsLeft > 1) promotions.push("promote-full");
+  if (stepsLeft > 0) promotions.push("promote");
+  switch (rollout.State) {
+    case "starting":
+      return ["abort", "pause"];
+    case "holding":
+      return ["abort", "pause", ...promotions];
+    case "paused":
+      if (rollout.Share === 100) return ["abort", "resume", "complete"];
+      return isAtGate(rollout) ? ["abort", ...promotions] : ["abort", "resume", ...promotions];
+    case "baking":
+      return ["abort", "complete"];
+    case "aborted":
+      return rollout.IsOutdated ? [] : ["retry"];
+    default:
+      return [];
+  }
+}

@@ -1,0 +1,90 @@
+import type { ComponentChildren } from "preact";
+import type { ClusterSummary, Finding, Overview } from "~/api/types";
+import { formatCount, formatNumber } from "~/core/format";
+import { useEvents } from "~/state/events";
+import { useQuery } from "~/state/query";
+import { setParams, useParams } from "~/state/router";
+import { Badge } from "~/ui/Badge";
+import { Card, PageHeader } from "~/ui/layout";
+import { Empty, Loaded } from "~/ui/states";
+import { FindingItem } from "~/widgets/Findings";
+import { Certificates, Managers, Totals } from "./cluster";
+
+const SHORT_LIST = 5;
+
+export function OverviewPage() {
+  useEvents();
+  const overview = useQuery<Overview>("/cluster/overview");
+  const summary = useQuery<ClusterSummary>("/cluster/summary");
+  const { error = 0, warning = 0, waiting = 0, progress = 0 } = overview.data?.Counts ?? {};
+  const badges = overview.data && (
+    <>
+      {error > 0 && <Badge state={formatCount(error, "error")} tone="bad" />}
+      {warning > 0 && <Badge state={formatCount(warning, "warning")} tone="warning" />}
+      {error + warning === 0 && <Badge state="healthy" tone="good" />}
+    </>
+  );
+  return (
+    <>
+      <PageHeader title="Overview" badge={badges} />
+      <Loaded query={summary}>{(totals) => <Totals totals={totals} />}</Loaded>
+      <div class="grid two">
+        <Card title="What is wrong">
+          <Loaded query={overview}>
+            {({ Problems }) => (
+              <FindingList findings={Problems} total={error + warning}>
+                <Empty icon="good" title="Nothing is wrong">
+                  Failing tasks, lost nodes and expiring secrets appear here.
+                </Empty>
+              </FindingList>
+            )}
+          </Loaded>
+        </Card>
+        <Card title="What is changing">
+          <Loaded query={overview}>
+            {({ Changes }) => (
+              <FindingList findings={Changes} total={waiting + progress}>
+                <Empty icon="events" title="Nothing is changing">
+                  Deploys, rollouts and drains appear here.
+                </Empty>
+              </FindingList>
+            )}
+          </Loaded>
+        </Card>
+        <Managers />
+        <Certificates summary={summary} />
+      </div>
+    </>
+  );
+}
+
+interface ListProps {
+  findings: Finding[];
+  total: number;
+  /** The empty state. */
+  children: ComponentChildren;
+}
+
+function FindingList({ findings, total, children }: ListProps) {
+  const shown = useParams().findings ? findings : findings.slice(0, SHORT_LIST);
+  if (!findings.length) return <>{children}</>;
+  return (
+    <>
+      <ul class="findings">
+        {shown.map((finding, index) => (
+          <FindingItem key={index} finding={finding} />
+        ))}
+      </ul>
+      {shown.length < total && (
+        <footer>
+          The {shown.length} most urgent of {formatNumber(total)}
+          {shown !== findings && (
+            <button type="button" onClick={() => setParams({ findings: "all" })}>
+              Show more
+            </button>
+          )}
+        </footer>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,118 @@
+import type { RolloutResult, RolloutStatus, ServiceSummary } from "~/api/types";
+import { capitalize, formatDuration, formatImage } from "~/core/format";
+import { isActive } from "~/core/rollout";
+import { sh } from "~/core/shell";
+import { path } from "~/core/url";
+import { useMay } from "~/state/context";
+import { useQuery } from "~/state/query";
+import { Badge } from "~/ui/Badge";
+import { Link } from "~/ui/Link";
+import { Card } from "~/ui/layout";
+import { Empty, Loaded, Notice } from "~/ui/states";
+import { Table } from "~/ui/Table";
+import { RelativeTime } from "~/ui/Time";
+import { RolloutActions } from "./actions";
+import { Checks, Sides, TrafficCharts } from "./metrics";
+import { Steps } from "./Steps";
+
+export function RolloutView({ service }: { service: ServiceSummary }) {
+  const everyMs = isActive(service.RolloutState) ? 1000 : 3000;
+  const query = useQuery<RolloutStatus>(path`/services/${service.ID}/rollout`, { everyMs });
+  if (query.error?.status === 404) return <NoRollout service={service} />;
+  return (
+    <Loaded query={query}>
+      {(rollout) => (
+        <>
+          <Progress rollout={rollout} stack={service.Stack} />
+          <TrafficCharts rollout={rollout} />
+          <div class="grid two">
+            <Sides rollout={rollout} />
+            <Checks checks={rollout.Checks} />
+          </div>
+          <History rollout={rollout} />
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+function NoRollout({ service: { Name, Stack } }: { service: ServiceSummary }) {
+  const command = sh`docker service update --label-add skep.rollout.strategy=canary ${Name}`;
+  return (
+    <div class="card">
+      <Empty
+        icon="events"
+        title="No rollout yet"
+        command={useMay()("update service", Stack) && command}
+      >
+        With a rollout strategy, the next version gets its traffic step by step, and appears here.
+      </Empty>
+    </div>
+  );
+}
+
+function Progress({ rollout, stack }: { rollout: RolloutStatus; stack: string }) {
+  const { Service, State, StableRevision, NewRevision, IsHalted, NotificationError } = rollout;
+  const changes = path`/services/${Service}/revisions?from=${StableRevision}&to=${NewRevision}`;
+  const message = capitalize(rollout.Message);
+  const may = useMay();
+  return (
+    <section class="card" aria-label="Progress">
+      <header>
+        <div class="row">
+          <h2>
+            {capitalize(rollout.Strategy)} of revision {NewRevision}
+          </h2>
+          <Badge state={IsHalted && isActive(State) ? "halted" : State} />
+          <small>
+            <RelativeTime time={rollout.Since} />
+          </small>
+          <Link to={changes}>Show changes</Link>
+        </div>
+        {may("control rollout", stack) && !rollout.IsStale && <RolloutActions rollout={rollout} />}
+      </header>
+      <div class="card-body column">
+        <Steps rollout={rollout} />
+        {State === "aborted" || IsHalted ? (
+          <Notice tone="bad">{message}</Notice>
+        ) : (
+          <p class="muted" role="status">
+            {message}
+          </p>
+        )}
+        {rollout.IsOutdated && (
+          <Notice tone="neutral">The service has been updated since this rollout.</Notice>
+        )}
+        {NotificationError && <Notice tone="warning">{capitalize(NotificationError)}</Notice>}
+      </div>
+    </section>
+  );
+}
+
+function History({ rollout }: { rollout: RolloutStatus }) {
+  const { data } = useQuery<RolloutResult[]>(path`/services/${rollout.Service}/rollouts`, {
+    version: rollout.Since,
+    ignoresEvents: true,
+  });
+  if (!data?.length) return null;
+  return (
+    <Card title="Past rollouts">
+      <Table
+        rows={data}
+        getKey={(row) => row.EndedAt}
+        columns={[
+          { title: "Image", cell: (row) => <code>{formatImage(row.NewImage)}</code> },
+          { title: "Result", cell: (row) => <Badge state={row.State} /> },
+          { title: "Step", cell: (row) => `${row.Step}/${row.StepCount}` },
+          { title: "Ended", cell: (row) => <RelativeTime time={row.EndedAt} /> },
+          {
+            title: "Duration",
+            cell: (row) =>
+              formatDuration((Date.parse(row.EndedAt) - Date.parse(row.StartedAt)) / 1000),
+          },
+          { title: "Reason", kind: "text", cell: (row) => row.Reason },
+        ]}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,107 @@
+import { post } from "~/api/http";
+import type { RolloutStatus } from "~/api/types";
+import { listVerbs, type RolloutVerb } from "~/core/rollout";
+import { sh } from "~/core/shell";
+import { path, withQuery } from "~/core/url";
+import { ActionButton, ActionDialog } from "~/ui/actions";
+import { Notice } from "~/ui/states";
+
+interface VerbText {
+  label: string;
+  done: string;
+  effect: string;
+  style?: "primary" | "danger";
+}
+
+function describeVerbs({
+  Steps,
+  Step,
+  Share,
+  StableRevision,
+  NewRevision,
+}: RolloutStatus): Record<RolloutVerb, VerbText> {
+  const next = Steps[Step]?.Share;
+  return {
+    promote: {
+      label: `Promote to ${next}%`,
+      done: "Promoted",
+      style: "primary",
+      effect: `Revision ${NewRevision} goes from ${Share}% to ${next}% of the traffic.`,
+    },
+    "promote-full": {
+      label: "Skip to 100%",
+      done: "Promoted",
+      effect: `Revision ${NewRevision} gets all traffic, without the steps in between.`,
+    },
+    complete: {
+      label: "Complete",
+      done: "Completed",
+      style: "primary",
+      effect: `The tasks of revision ${StableRevision} stop, so a rollback has to start them again.`,
+    },
+    pause: {
+      label: "Pause",
+      done: "Paused",
+      effect: `The rollout stays at ${Share}%. A failed check still stops it.`,
+    },
+    resume: { label: "Resume", done: "Resumed", effect: `Step ${Step} starts again.` },
+    abort: {
+      label: "Abort",
+      done: "Aborted",
+      style: "danger",
+      effect: `All traffic returns to revision ${StableRevision}, and the new tasks stop.`,
+    },
+    retry: {
+      label: "Retry",
+      done: "Restarted",
+      effect: `Revision ${NewRevision} is rolled out again, from the first step.`,
+    },
+  };
+}
+
+export function RolloutActions({ rollout }: { rollout: RolloutStatus }) {
+  const texts = describeVerbs(rollout);
+  return (
+    <div class="row">
+      {listVerbs(rollout).map((verb) => (
+        <ActionButton key={verb} label={texts[verb].label} class={texts[verb].style}>
+          <VerbDialog rollout={rollout} verb={verb} text={texts[verb]} />
+        </ActionButton>
+      ))}
+    </div>
+  );
+}
+
+function VerbDialog({
+  rollout,
+  verb,
+  text,
+}: {
+  rollout: RolloutStatus;
+  verb: RolloutVerb;
+  text: VerbText;
+}) {
+  const { Service, NewRevision, Step } = rollout;
+  // If two people promote at once, only one succeeds. An abort must work at any step.
+  const guards = {
+    ...(verb !== "retry" && { revision: NewRevision }),
+    ...(verb === "promote" && { step: Step }),
+  };
+  const flags = Object.entries(guards).map(([name, value]) => ` --${name} ${value}`);
+  const overridesFailure =
+    verb.startsWith("promote") &&
+    (rollout.IsHalted || rollout.Checks.some(({ State }) => State === "failing"));
+  return (
+    <ActionDialog
+      title={`${Service}: ${text.label.toLowerCase()}?`}
+      command={sh`skep rollout ${verb} ${Service}` + flags.join("")}
+      confirm={text.label}
+      isDangerous={verb === "abort" || verb === "promote-full" || overridesFailure}
+      run={() => post(withQuery(path`/services/${Service}/rollout/${verb}`, guards))}
+      done={`${text.done} the rollout of ${Service}`}
+    >
+      <p>{text.effect}</p>
+      {overridesFailure && <Notice tone="warning">This version has not passed its checks.</Notice>}
+    </ActionDialog>
+  );
+}

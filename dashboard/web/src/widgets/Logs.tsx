@@ -1,0 +1,135 @@
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { followLog } from "~/api/logs";
+import type { StreamState } from "~/api/stream";
+import type { StackLogLine } from "~/api/types";
+import { formatCount, formatLogText } from "~/core/format";
+import { useParams } from "~/state/router";
+import { useTail } from "~/state/tail";
+import { Command } from "~/ui/Command";
+import { SearchBox, Select } from "~/ui/filters";
+import { Card } from "~/ui/layout";
+import { Empty, Failure, Loading } from "~/ui/states";
+import { Timestamp } from "~/ui/Time";
+
+const MAX_LINES = 1000;
+const SEARCHED_LINES = 50_000;
+const TASK_COLORS = 5;
+const RANGES: [string, string][] = [
+  ["", "Recent lines"],
+  ["900", "Last 15 minutes"],
+  ["3600", "Last hour"],
+  ["86400", "Last day"],
+];
+
+interface Props {
+  /** The route of a stack's or service's log lines. */
+  source: string;
+  task?: string;
+  taskCount: number;
+  command: string;
+}
+
+/** The merged logs of tasks. The manager searches them. */
+export function Logs(props: Props) {
+  const { search = "", range } = useParams();
+  const tools = (
+    <>
+      <Select label="Time range" param="range" options={RANGES} />
+      <SearchBox label="Search logs" />
+    </>
+  );
+  return (
+    <>
+      <Card title="Logs" tools={tools}>
+        <LogLines key={`${range} ${search}`} {...props} search={search} rangeS={Number(range)} />
+      </Card>
+      <Command text={props.command} />
+    </>
+  );
+}
+
+function LogLines({
+  source,
+  task,
+  taskCount,
+  search,
+  rangeS,
+}: Props & { search: string; rangeS: number }) {
+  const [state, setState] = useState<StreamState>("connecting");
+  const [isPaused, setPaused] = useState(false);
+  const [tail] = useState(Math.ceil((search ? SEARCHED_LINES : MAX_LINES / 2) / (taskCount || 1)));
+  const { items, isTruncated, append } = useTail<StackLogLine>(MAX_LINES, isPaused);
+  const box = useRef<HTMLElement>(null);
+
+  useEffect(() => {
+    const since = Math.floor(Date.now() / 1000 - rangeS);
+    const start = rangeS ? { since, tail: search ? "all" : MAX_LINES + 1 } : { tail };
+    return followLog(source, { task, search, ...start }, append, setState);
+  }, [source]);
+  useLayoutEffect(() => {
+    if (!isPaused) box.current?.scrollTo(0, box.current.scrollHeight);
+  }, [items, isPaused]);
+
+  function pauseIfScrolledUp() {
+    const { scrollHeight, scrollTop, clientHeight } = box.current as HTMLElement;
+    if (scrollHeight - scrollTop - clientHeight > 40) setPaused(true);
+  }
+
+  if (state instanceof Error && !(items.length && state.isTemporary))
+    return <Failure error={state} />;
+  if (state === "connecting") return <Loading />;
+  return (
+    <>
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
+      <section ref={box} class="log" aria-label="Lines" tabIndex={0} onScroll={pauseIfScrolledUp}>
+        {items.map((line) => (
+          <LogLine key={line.number} line={line} search={search} />
+        ))}
+        {!items.length && (
+          <Empty icon="search" title={search ? `No line contains “${search}”` : "No output yet"}>
+            New lines appear here.
+          </Empty>
+        )}
+      </section>
+      <footer>
+        <span>
+          {state instanceof Error && <strong>Reconnecting: {state.message}. </strong>}
+          {isTruncated && "The newest "}
+          {formatCount(items.length, "line")}
+          {!rangeS && !isTruncated && `, starting ${formatCount(tail, "line")} back in each task`}
+        </span>
+        <button type="button" onClick={() => setPaused(!isPaused)}>
+          {isPaused ? "Follow" : "Pause"}
+        </button>
+      </footer>
+    </>
+  );
+}
+
+/** A line never changes, so it is rendered once. */
+function LogLine({ line, search }: { line: StackLogLine; search: string }) {
+  return useMemo(() => {
+    if (line.Error) return <p class="log-error">{line.Error}</p>;
+    const color = Number.parseInt(line.TaskID.slice(-4), 36) % TASK_COLORS;
+    return (
+      <p class={line.Stream}>
+        <Timestamp timeMs={Date.parse(line.Time)} />{" "}
+        <span
+          class={`log-task color-${color}`}
+          title={`${line.Task}.${line.TaskID} on ${line.Node}, ${line.Stream}`}
+        >
+          {line.Task}
+        </span>{" "}
+        <samp>{highlight(formatLogText(line.Text), search)}</samp>
+      </p>
+    );
+  }, []);
+}
+
+function highlight(text: string, search: string) {
+  if (!search) return text;
+  const pattern = new RegExp(`(${search.replace(/\W/g, "\\$&")})`, "i");
+  return text
+    .split(pattern)
+    .map((part, index) => (index % 2 ? <mark key={index}>{part}</mark> : part));
+}

@@ -1,0 +1,65 @@
+import type { ServiceSummary } from "~/api/types";
+import { formatBytes, formatCores, formatImage } from "~/core/format";
+import { isActive } from "~/core/rollout";
+import { path } from "~/core/url";
+import { useMay } from "~/state/context";
+import { useList, useUsage } from "~/state/summary";
+import { Badge } from "~/ui/Badge";
+import { SearchBox } from "~/ui/filters";
+import { Link, ObjectLink } from "~/ui/Link";
+import { Card } from "~/ui/layout";
+import { TaskMeter } from "~/ui/Meter";
+import { Empty } from "~/ui/states";
+import { PagedTable } from "~/ui/Table";
+import { RelativeTime } from "~/ui/Time";
+
+export function ServiceList({ title, stack }: { title: string; stack?: string }) {
+  const list = useList("services", { stack });
+  const getStats = useUsage("services", list);
+  const command = useMay()("create service") && "docker service create --name web -p 8080:80 nginx";
+  return (
+    <Card title={title} tools={<SearchBox label="Search services" />}>
+      <PagedTable
+        list={list}
+        empty={<Empty icon="services" title="No services yet" command={command} />}
+        columns={[
+          { title: "Service", cell: (row) => <ObjectLink kind="service" name={row.Name} /> },
+          { title: "State", cell: (row) => <ServiceBadge service={row} /> },
+          { title: "Tasks", cell: (row) => <TaskMeter of={row} /> },
+          {
+            title: "Image",
+            cell: (row) => <code title={row.Image}>{formatImage(row.Image)}</code>,
+          },
+          {
+            title: "Cores",
+            kind: "number",
+            cell: (row) => formatCores(getStats(row)?.Usage?.NanoCPUs),
+          },
+          {
+            title: "Memory",
+            kind: "number",
+            cell: (row) => formatBytes(getStats(row)?.Usage?.MemoryBytes),
+          },
+          { title: "Updated", cell: (row) => <RelativeTime time={row.UpdatedAt} /> },
+        ]}
+      />
+    </Card>
+  );
+}
+
+export function ServiceBadge({ service }: { service: ServiceSummary }) {
+  if (!isActive(service.RolloutState)) return <Badge state={getState(service)} />;
+  return (
+    <Link to={path`/services/${service.Name}/rollout`}>
+      <Badge state={`rollout ${service.RolloutState}`} />
+    </Link>
+  );
+}
+
+function getState({ UpdateState, RolloutState, Mode, RunningTasks, DesiredTasks }: ServiceSummary) {
+  // An aborted rollout leaves the update at `rollback_paused`, although nothing is left to do.
+  if (UpdateState && !UpdateState.endsWith("completed") && !RolloutState) return UpdateState;
+  if (Mode.endsWith("job")) return RunningTasks ? "running" : "idle job";
+  if (RunningTasks < DesiredTasks) return RunningTasks ? "degraded" : "down";
+  return RunningTasks ? "running" : "stopped";
+}

@@ -1,0 +1,108 @@
+import type { TaskSummary } from "~/api/types";
+import { formatImage } from "~/core/format";
+import { path } from "~/core/url";
+import { useMay } from "~/state/context";
+import { useParams } from "~/state/router";
+import { useList } from "~/state/summary";
+import { Badge } from "~/ui/Badge";
+import { SearchBox, Segments } from "~/ui/filters";
+import { Icon } from "~/ui/Icon";
+import { Link, ObjectLink } from "~/ui/Link";
+import { Card } from "~/ui/layout";
+import { Empty } from "~/ui/states";
+import { PagedTable } from "~/ui/Table";
+import { RelativeTime } from "~/ui/Time";
+
+const STATES: [string, string][] = [
+  ["", "Current"],
+  ["problems", "Problems"],
+  ["all", "All"],
+];
+
+interface Props {
+  title?: string;
+  filters: { service?: string; stack?: string; node?: string; secret?: string };
+}
+
+export function TaskList({ title = "Tasks", filters }: Props) {
+  const { state = "current" } = useParams();
+  const list = useList("tasks", { ...filters, state });
+  const may = useMay();
+  const tools = (
+    <>
+      <Segments label="State" param="state" options={STATES} />
+      <SearchBox label="Search tasks" />
+    </>
+  );
+  return (
+    <Card title={title} tools={tools}>
+      <PagedTable
+        list={list}
+        empty={
+          state === "problems" ? (
+            <Empty icon="good" title="No task has a problem" />
+          ) : (
+            <Empty icon="tasks" title="No tasks" />
+          )
+        }
+        columns={[
+          { title: "Task", cell: (task) => <TaskName task={task} /> },
+          { title: "State", cell: (task) => <TaskBadge task={task} /> },
+          Boolean(filters.secret) && { title: "Version", cell: (task) => `v${task.SecretVersion}` },
+          !filters.node && {
+            title: "Node",
+            cell: (task) => <ObjectLink kind="node" name={task.Node} id={task.NodeID} />,
+          },
+          {
+            title: "Image",
+            cell: (task) => <code title={task.Image}>{formatImage(task.Image)}</code>,
+          },
+          { title: "Since", cell: (task) => <RelativeTime time={task.Since} /> },
+          { title: "Reason", kind: "text", cell: getReason },
+          may("exec container") && {
+            title: "Actions",
+            kind: "actions",
+            cell: (task) =>
+              hasProcess(task) && may("exec container", task.Stack) && <TerminalLink task={task} />,
+          },
+        ]}
+      />
+    </Card>
+  );
+}
+
+/** A task that is `starting` runs already, but is not healthy yet. */
+export const hasProcess = (task: TaskSummary) => ["starting", "running"].includes(task.State);
+
+export const getReason = (task: TaskSummary) =>
+  task.Error || (task.State === "running" ? "" : task.Message);
+
+export function TaskBadge({ task: { State, DesiredState } }: { task: TaskSummary }) {
+  const isStopping = State === "running" && ["shutdown", "remove"].includes(DesiredState);
+  // Unlike a ready node, a ready task has not started yet.
+  return (
+    <Badge state={isStopping ? "stopping" : State} tone={State === "ready" ? "busy" : undefined} />
+  );
+}
+
+function TaskName({ task }: { task: TaskSummary }) {
+  const name = task.Name.replace(task.NodeID, task.Node);
+  return (
+    <>
+      <ObjectLink kind="task" name={name} id={task.ID} />{" "}
+      {task.Side && <small class={`side ${task.Side}`}>{task.Side}</small>}
+    </>
+  );
+}
+
+function TerminalLink({ task }: { task: TaskSummary }) {
+  return (
+    <Link
+      to={path`/tasks/${task.ID}/terminal`}
+      class="icon-link"
+      label={`Terminal of ${task.Name}`}
+    >
+      <Icon name="terminal" />
+    </Link>
+  );
+}
