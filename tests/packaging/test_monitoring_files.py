@@ -59,7 +59,7 @@ def abort(is_aborted: str) -> dict[str, str]:
 WAITING_SINCE = "skep_service_tasks_waiting_since_timestamp_seconds{}"
 USED_RATIO = "skep_oldest_node_certificate_used_ratio{}"
 ROOT_END = "skep_root_certificate_end_timestamp_seconds{}"
-# An alert, the minutes in which it fires, and the series that cause it. No other alert may fire.
+# An alert, the minutes in which it fires, and the series that cause it. Each case is a cluster.
 CASES = [
     ("NoLeader", range(4, 10), {'skep_raft_is_leader{instance="b"}': "0x3 stale _x5 1x70"}),
     ("QuorumAtRisk", range(3, 21), lose_a_voter(3)),
@@ -86,9 +86,9 @@ CASES = [
 ]  # fmt: skip
 
 
-def expand(series: dict[str, str]) -> list[dict[str, str]]:
+def expand(job: str, series: dict[str, str]) -> list[dict[str, str]]:
     return [
-        {"series": name.replace("{", f'{{job="skep",{instance}'), "values": values}
+        {"series": name.replace("{", f'{{job="{job}",{instance}'), "values": values}
         for name, values in series.items()
         for instance in ([""] if "instance" in name else [f'instance="{x}",' for x in "abc"])
     ]
@@ -96,24 +96,21 @@ def expand(series: dict[str, str]) -> list[dict[str, str]]:
 
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool")
 def test_each_alert_fires_once_and_on_time_across_a_change_of_leader(tmp_path: Path) -> None:
-    tests = [
+    jobs = {f"skep-{number}": case for number, case in enumerate(CASES)}
+    inputs = [item for job, (*_, series) in jobs.items() for item in expand(job, CLUSTER | series)]
+    checks = [
         {
-            "name": alert,
-            "interval": "1m",
-            "input_series": expand(CLUSTER | series),
-            "promql_expr_test": [
-                {
-                    "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
-                    "eval_time": f"{minute}m",
-                    "exp_samples": [{"labels": f'{{alertname="Skep{alert}"}}', "value": 1}]
-                    if minute in minutes
-                    else [],
-                }
-                for minute in range(70)
+            "expr": 'count by (job, alertname) (ALERTS{alertstate="firing"})',
+            "eval_time": f"{minute}m",
+            "exp_samples": [
+                {"labels": f'{{job="{job}", alertname="Skep{alert}"}}', "value": 1}
+                for job, (alert, minutes, _) in jobs.items()
+                if minute in minutes
             ],
         }
-        for alert, minutes, series in CASES
+        for minute in range(70)
     ]
+    tests = [{"interval": "1m", "input_series": inputs, "promql_expr_test": checks}]
     file = tmp_path / "tests.yaml"
     file.write_text(json.dumps({"rule_files": [str(RULES_FILE)], "tests": tests}))
 

@@ -83,7 +83,7 @@ groups:
 
       - alert: SkepTasksRestarting
         expr: |
-          max by (job, service) (delta(skep_service_restarts{job=~"skep.*"}[10m])) > 1
+          max by (job, service) (delta(skep_service_restarts{job=~"skep.*"}[10m])) > 2
         for: 15m
         labels: {severity: warning}
         annotations:

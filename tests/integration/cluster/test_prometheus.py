@@ -106,7 +106,6 @@ def create_pinned(host: Host, name: str, *arguments: str) -> None:
 def create_https_service(host: Host, name: str, age_days: int) -> None:
     certificate = make_certificate(f"{name}.test", start_ns=time.time_ns() - age_days * DAY_NS)
     host.docker("secret", "create", f"{name}-tls", "-", stdin=certificate.pem)
-    host.docker("config", "create", f"{name}-chain", "-", stdin=certificate.chain)
     labels = ("port=80", f"host={name}.test", f"certificate={name}-tls")
     create_service(host, name, "--replicas=0", *(f"-l=skep.http.{x}" for x in labels), "web:1")
 
@@ -131,7 +130,7 @@ def cause_faults(host: Host) -> list[str]:
     for name in ("aborted", "halted"):
         host.docker("service", "update", "-d", "--args=false", "--restart-delay=1h", name)
     create_service(host, "stuck", "--constraint=node.hostname==none", "web:1")
-    restarts = ("--restart-delay=10ms", "--restart-max-attempts=3")
+    restarts = ("--restart-delay=10ms", "--restart-max-attempts=5")
     create_pinned(host, "crash", *restarts, "web:1", "sleep", "1")
     create_https_service(host, "old", age_days=85)
     return [
