@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -16,10 +15,8 @@ from manager.cluster.manager_env import ManagerEnv
 from manager.cluster.status import get_cluster_status
 from manager.overview.core.cluster import Voter
 from manager.overview.core.overview import Observations, build_overview
+from manager.summaries.index_cache import TaskIndexCache
 from manager.trust.admission import list_mirrors
-
-if TYPE_CHECKING:
-    from manager.summaries.index_cache import TaskIndexCache
 
 
 async def inspect_cluster(
@@ -28,7 +25,7 @@ async def inspect_cluster(
     *,
     is_stale: bool,
     audit_problems: Sequence[str],
-    indexes: TaskIndexCache | None = None,
+    indexes: TaskIndexCache,
 ) -> Overview:
     """Return the cluster's problems and changes. `is_stale`: no leader has confirmed the state."""
     status = await get_cluster_status(manager)
@@ -48,8 +45,7 @@ async def inspect_cluster(
         provider_failures={p.Name: env.id_tokens.get_failure(p) for p in providers},
     )
     view, now_ns = env.store.view(), manager.clock.now_ns()
-    # One overview does not pay for building the index, but a dashboard repeats both requests.
-    if indexes is not None and indexes.is_built:
+    if await indexes.try_update(env.store):
         async with indexes.open(env.store) as (view, index):
             observed = replace(observed, slot_counts=index.count_slots(view.services.scan()))
     return await asyncio.to_thread(build_overview, view, observed, now_ns)

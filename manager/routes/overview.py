@@ -11,17 +11,19 @@ from api.types.overview import Overview
 from manager.overview.inspect import inspect_cluster
 from manager.routes.envs import Cluster, Manager
 from manager.routes.leader_proxy import IS_STALE_KEY
+from manager.routes.task_index import Indexes
 
 router = APIRouter()
 
 
 @router.get("/cluster/overview", openapi_extra=describe(Overview))
-async def get_overview(request: Request, env: Cluster, manager: Manager) -> JsonResponse:
+async def get_overview(
+    request: Request, env: Cluster, manager: Manager, indexes: Indexes
+) -> JsonResponse:
     """List what is wrong in the cluster, and what is changing. Works without a leader."""
     is_stale = request.scope["state"].get(IS_STALE_KEY, False)
     recorder: AuditRecorder | None = getattr(request.app.state, "audit", None)
     problems = [] if recorder is None else recorder.list_problems()
-    indexes = getattr(request.app.state, "task_index_cache", None)
     return JsonResponse(
         await inspect_cluster(
             env, manager, is_stale=is_stale, audit_problems=problems, indexes=indexes

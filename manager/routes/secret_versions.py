@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Request
@@ -39,7 +40,7 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
     @router.get(f"{prefix}/{{ref}}/versions", openapi_extra=describe(list[HistoryEntry]))
     async def get_versions(ref: str, env: Cluster) -> JsonResponse:
         """List the versions of a name, newest first."""
-        return JsonResponse(list_history(env, kind, ref))
+        return JsonResponse(await asyncio.to_thread(list_history, env, kind, ref))
 
     @router.get(f"{prefix}/{{ref}}/usage", openapi_extra=describe(list[VersionUse]))
     async def get_usage(ref: str, env: Cluster) -> JsonResponse:
@@ -54,7 +55,8 @@ def _add_routes(kind: SecretOrConfigKind[Any]) -> None:
     @router.get(f"{prefix}/{{ref}}/rotation", openapi_extra=describe(RotationStatus))
     async def get_rotation(ref: str, env: Cluster) -> JsonResponse:
         """Show how far a version has come in each service."""
-        return JsonResponse(inspect_rotation(env, kind, ref))
+        view, now_ns = env.store.view(), env.store.now_ns()
+        return JsonResponse(await asyncio.to_thread(inspect_rotation, view, kind, ref, now_ns))
 
     # A route of its own: an older leader would ignore a parameter of /rotate, and rotate.
     @router.post(f"{prefix}/{{ref}}/plan", openapi_extra=describe(RotationPlan))

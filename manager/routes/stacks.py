@@ -21,9 +21,10 @@ from api.types.stacks import (
 )
 from manager.routes.arguments import DIFF_QUERY, Query, body
 from manager.routes.envs import Cluster
+from manager.routes.task_index import Indexes
 from manager.stacks.compare import compare_stack_revisions
 from manager.stacks.deploy import deploy_stack, plan_stack, roll_back_stack
-from manager.stacks.status import inspect_stack, list_history, list_stacks
+from manager.stacks.status import list_history, list_stacks, report_stack
 
 router = APIRouter()
 
@@ -39,9 +40,10 @@ async def get_stacks(env: Cluster) -> JsonResponse:
 
 
 @router.get("/stacks/{name}", openapi_extra=describe(StackStatus, query=_REVISION_QUERY))
-async def get_stack(name: str, env: Cluster, query: Query) -> JsonResponse:
+async def get_stack(name: str, env: Cluster, indexes: Indexes, query: Query) -> JsonResponse:
     """Show a stack's services, and the progress or result of its deploy."""
-    return JsonResponse(inspect_stack(env, name, query.integer("revision", 0)))
+    number = query.integer("revision", 0)
+    return JsonResponse(await report_stack(env, name, number, indexes))
 
 
 @router.get("/stacks/{name}/revisions", openapi_extra=describe(list[StackHistoryEntry]))

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Annotated, Any, TypeVar
+from typing import Any, TypeVar
 
-from fastapi import APIRouter, Depends, Request
+from fastapi import APIRouter, Request
 
 from api.errors import InvalidArgument
 from api.http.bodies import JsonResponse
@@ -26,9 +26,9 @@ from api.types.summaries import (
 from manager.cluster.env import ClusterEnv
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster, Manager
+from manager.routes.task_index import Indexes
 from manager.summaries.cluster import summarize_cluster
 from manager.summaries.core.query import DEFAULT_LIMIT, MAX_LIMIT, SummaryQuery
-from manager.summaries.index_cache import TaskIndexCache
 from manager.summaries.nodes import summarize_nodes
 from manager.summaries.secrets import summarize_secrets
 from manager.summaries.services import summarize_services, summarize_stacks
@@ -38,17 +38,6 @@ router = APIRouter()
 
 _SelectionT = TypeVar("_SelectionT", bound=StrEnum)
 _STACK = (str, "Only this stack.")
-
-
-async def _get_cache(request: Request) -> TaskIndexCache:
-    state = request.app.state
-    if not hasattr(state, "task_index_cache"):
-        state.task_index_cache = TaskIndexCache()
-    cache: TaskIndexCache = state.task_index_cache
-    return cache
-
-
-_Cache = Annotated[TaskIndexCache, Depends(_get_cache)]
 
 
 def _describe_list(page: Any, searched: str, **filters: tuple[Any, str]) -> dict[str, Any]:
@@ -62,7 +51,7 @@ def _describe_list(page: Any, searched: str, **filters: tuple[Any, str]) -> dict
 
 
 @router.get("/cluster/summary", openapi_extra=describe(ClusterSummary))
-async def get_cluster_summary(env: Cluster, manager: Manager, cache: _Cache) -> JsonResponse:
+async def get_cluster_summary(env: Cluster, manager: Manager, cache: Indexes) -> JsonResponse:
     """Show the totals of nodes, tasks and resources. Works without a leader."""
     if env.rights is None:
         secrets = env.store.view().secrets.scan()
@@ -77,7 +66,7 @@ async def get_cluster_summary(env: Cluster, manager: Manager, cache: _Cache) -> 
     "/cluster/summary/stacks", openapi_extra=_describe_list(SummaryPage[StackSummary], "name")
 )
 async def list_stack_summaries(
-    request: Request, env: Cluster, cache: _Cache, query: Query
+    request: Request, env: Cluster, cache: Indexes, query: Query
 ) -> JsonResponse:
     """List a page of stacks by name."""
     _authorize(request, env, "StackInspect", query.text("ref"))
@@ -89,7 +78,7 @@ async def list_stack_summaries(
     openapi_extra=_describe_list(SummaryPage[ServiceSummary], "name or image", stack=_STACK),
 )
 async def list_service_summaries(
-    request: Request, env: Cluster, cache: _Cache, query: Query
+    request: Request, env: Cluster, cache: Indexes, query: Query
 ) -> JsonResponse:
     """List a page of services by name."""
     _authorize(request, env, "ServiceInspect", query.text("ref"))
@@ -109,7 +98,7 @@ async def list_service_summaries(
     ),
 )
 async def list_task_summaries(
-    request: Request, env: Cluster, cache: _Cache, query: Query
+    request: Request, env: Cluster, cache: Indexes, query: Query
 ) -> JsonResponse:
     """List a page of tasks by name, or of their problems, newest first."""
     criteria = TaskCriteria(

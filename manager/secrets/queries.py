@@ -16,7 +16,7 @@ from manager.secrets.core.history import T, list_versions
 from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.progress import assess_rotation
 from manager.secrets.core.retention import list_keepers
-from manager.secrets.core.usage import collect_label_uses, list_uses
+from manager.secrets.core.usage import collect_label_uses, list_users, list_uses
 from manager.secrets.expiry.core.expiry import get_expiry
 from manager.secrets.vault.core.status import describe_current_problem
 from process.times import to_api_time
@@ -28,9 +28,8 @@ def list_history(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list
     """Return the versions of a name, newest first. Errors: a NotFound subclass, AmbiguousRef."""
     view = env.store.view()
     versions = resolve_versions(view, kind, ref)
-    users: dict[str, set[str]] = {version.id: set() for version in versions}
-    for use in list_uses(view, versions, collect_label_uses(view)):
-        users[use.ID].add(use.Service)
+    label_uses = collect_label_uses(view)
+    users = {version.id: list_users(view, version.id, label_uses) for version in versions}
     entries = []
     for version in versions:
         expiry = get_expiry(version)
@@ -75,14 +74,15 @@ async def list_all_usage(env: ClusterEnv, kind: SecretOrConfigKind[T]) -> list[V
     return uses
 
 
-def inspect_rotation(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> RotationStatus:
+def inspect_rotation(
+    view: View, kind: SecretOrConfigKind[T], ref: str, now_ns: int
+) -> RotationStatus:
     """Return how far one version has come. Errors: a NotFound subclass, AmbiguousRef."""
-    view = env.store.view()
     version = resolve(kind.table, view.rows(kind.table), ref)
     other_ids = {other.id for other in resolve_versions(view, kind, ref)} - {version.id}
     return RotationStatus(
         IsCurrent=not is_older_version(version),
-        Services=assess_rotation(view, version.id, other_ids, env.store.now_ns()),
+        Services=assess_rotation(view, version.id, other_ids, now_ns),
     )
 
 

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
 from msgspec.structs import replace
 
 from api.errors import NotFound
@@ -23,6 +27,12 @@ from manager.stacks.core.members import list_services
 from manager.stacks.core.progress import ServiceProgress, assess_deploy
 from process.times import to_api_time
 
+if TYPE_CHECKING:
+    from manager.summaries.index_cache import TaskIndexCache
+
+_TaskCounts = Mapping[str, tuple[int, int]]
+"""The running and desired tasks by service id, where the caller knows them."""
+
 
 class NoSuchStack(NotFound):
     """No service and no revision belongs to a stack of this name."""
@@ -34,19 +44,34 @@ class NoSuchStack(NotFound):
 def list_stacks(env: ClusterEnv) -> list[StackStatus]:
     """Return the stacks that have services, whichever command deployed them."""
     view = env.store.view()
+    now_ns = env.store.now_ns()
     services = view.services.by(label=NAMESPACE_LABEL)
     stacks = sorted({s.spec.Labels[NAMESPACE_LABEL] for s in services if not s.is_removed})
-    return [_describe(env, view, stack, find_latest(view, stack)) for stack in stacks]
+    return [_describe(view, now_ns, stack, find_latest(view, stack), {}) for stack in stacks]
 
 
 def inspect_stack(env: ClusterEnv, stack: str, number: int = 0) -> StackStatus:
     """Return a stack's services, and its revision `number` or else its newest. Errors: NotFound."""
-    view = env.store.view()
+    return _inspect(env.store.view(), env.store.now_ns(), stack, number, {})
+
+
+async def report_stack(
+    env: ClusterEnv, stack: str, number: int, indexes: TaskIndexCache
+) -> StackStatus:
+    """Return the result of `inspect_stack` from a thread, with the index's counts if possible."""
+    view, counts = env.store.view(), {}
+    if await indexes.try_update(env.store):
+        async with indexes.open(env.store) as (view, index):
+            counts = {s.id: index.count_tasks([s]) for s in list_services(view, stack)}
+    return await asyncio.to_thread(_inspect, view, env.store.now_ns(), stack, number, counts)
+
+
+def _inspect(view: View, now_ns: int, stack: str, number: int, counts: _TaskCounts) -> StackStatus:
     revisions = require_revisions(view, stack)
     revision = next((r for r in reversed(revisions) if number in (0, r.number)), None)
     if revision is None and number:
         raise NotFound(f"stack {stack} has no revision {number}")
-    return _describe(env, view, stack, revision)
+    return _describe(view, now_ns, stack, revision, counts)
 
 
 def list_history(env: ClusterEnv, stack: str) -> list[StackHistoryEntry]:
@@ -64,9 +89,8 @@ def require_revisions(view: View, stack: str) -> list[StackRevision]:
 
 
 def _describe(
-    env: ClusterEnv, view: View, stack: str, revision: StackRevision | None
+    view: View, now_ns: int, stack: str, revision: StackRevision | None, counts: _TaskCounts
 ) -> StackStatus:
-    now_ns = env.store.now_ns()
     progress = [] if revision is None else assess_deploy(view, revision, now_ns)
     if revision is not None and revision.state is DeployState.PAUSED:
         # Directly after a promotion, the loop has yet to store the end of the pause.
@@ -79,23 +103,28 @@ def _describe(
     return StackStatus(
         Name=stack,
         Revision=None if revision is None else to_history_entry(revision),
-        Services=[_describe_service(view, s, by_id.get(s.id)) for s in services.values()],
+        Services=[_describe_service(view, s, by_id.get(s.id), counts) for s in services.values()],
     )
 
 
 def _describe_service(
-    view: View, service: Service, progress: ServiceProgress | None
+    view: View, service: Service, progress: ServiceProgress | None, counts: _TaskCounts
 ) -> StackServiceStatus:
-    counts = compute_service_status(service, view.tasks.by(service=service.id), view.nodes)
+    running, desired = counts.get(service.id) or _count_tasks(view, service)
     container = service.spec.TaskTemplate.ContainerSpec
     return StackServiceStatus(
         Name=service.spec.Name,
         Image="" if container is None else container.Image,
-        RunningTasks=counts.RunningTasks,
-        DesiredTasks=counts.DesiredTasks if service.job is None else counts.RunningTasks,
+        RunningTasks=running,
+        DesiredTasks=desired,
         State=None if progress is None else progress.state,
         Message="" if progress is None else progress.message,
     )
+
+
+def _count_tasks(view: View, service: Service) -> tuple[int, int]:
+    status = compute_service_status(service, view.tasks.by(service=service.id), view.nodes)
+    return status.RunningTasks, status.DesiredTasks if service.job is None else status.RunningTasks
 
 
 def to_history_entry(revision: StackRevision) -> StackHistoryEntry:

@@ -16,7 +16,7 @@ from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.store.query import View
-from manager.core.store.tables import NODES
+from manager.core.store.tables import ID_BUCKET_CHARACTERS, NODES
 from manager.core.task_state import is_terminal
 from manager.stats.core.query import StatsQuery
 from manager.stats.core.render import (
@@ -30,6 +30,7 @@ from manager.stats.core.series import SeriesTable
 from manager.stats.core.sums import sample_running_tasks
 from manager.stats.scan import sum_tasks
 from process.batches import iter_batches
+from process.time_slice import TimeSlice
 
 _HISTORY_BATCH_SIZE = 10
 
@@ -38,10 +39,10 @@ async def scan_nodes(view: StatsView, query: StatsQuery) -> AsyncIterator[NodeSt
     """Yield the statistics of the nodes that match. Errors: InvalidFilter."""
     names = NameFilters(query.filters)
     async for nodes in iter_batches(view.cluster.nodes):
+        time_slice = TimeSlice()
         for node in nodes:
             if names.matches(node.id, node.description.Hostname, node.spec.Labels):
-                tasks = view.cluster.tasks.by(node=node.id)
-                yield render_node(view, node, await sum_tasks(view.stats, tasks, view.now_s))
+                yield render_node(view, node, await sum_tasks(view, time_slice, node=node.id))
 
 
 async def scan_services(view: StatsView, query: StatsQuery) -> AsyncIterator[ServiceStats]:
@@ -51,10 +52,10 @@ async def scan_services(view: StatsView, query: StatsQuery) -> AsyncIterator[Ser
     """
     names = NameFilters(query.filters, ("service", "stack"))
     async for services in iter_batches(_select_services(view.cluster, query.filters)):
+        time_slice = TimeSlice()
         for service in services:
             if names.matches(service.id, service.spec.Name, service.spec.Labels):
-                tasks = view.cluster.tasks.by(service=service.id)
-                yield render_service(service, await sum_tasks(view.stats, tasks, view.now_s))
+                yield render_service(service, await sum_tasks(view, time_slice, service=service.id))
 
 
 async def scan_tasks(view: StatsView, query: StatsQuery) -> AsyncIterator[TaskStats]:
@@ -102,9 +103,17 @@ def _select_services(cluster: View, filters: Filters) -> Iterator[Service]:
 
 
 def _select_tasks(cluster: View, filters: Filters) -> Iterator[Task]:
-    """Yield the tasks that the filters `node`, `service` and `stack` allow."""
+    """Yield the tasks that the filters `node`, `service` and `stack` allow; `id` narrows them."""
     node_ids = {resolve(NODES, cluster.nodes, ref).id for ref in filters.get("node", ())}
     services = _select_services(cluster, filters)
+    prefixes = filters.get("id", ())
+    if prefixes and all(len(prefix) > ID_BUCKET_CHARACTERS for prefix in prefixes):
+        allowed = {service.id for service in services}
+        tasks = {task.id: task for p in set(prefixes) for task in cluster.tasks.find_by_prefix(p)}
+        for task in tasks.values():
+            if task.service_id in allowed and (not node_ids or task.node_id in node_ids):
+                yield task
+        return
     if not node_ids:
         for service in services:
             yield from cluster.tasks.by(service=service.id)

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from itertools import islice
 
-from manager.core.objects.task import Task
-from manager.stats.core.store import StatsStore
+from manager.stats.core.render import StatsView
 from manager.stats.core.sums import TaskSum, sample_running_tasks
-from process.batches import iter_batches
+from process.time_slice import TimeSlice
+
+_TASKS_PER_STEP = 250
 
 
-async def sum_tasks(stats: StatsStore, tasks: Iterable[Task], now_s: float) -> TaskSum:
-    """Return the sums over the running tasks among `tasks`."""
-    total = TaskSum()
-    async for batch in iter_batches(tasks):
-        for task, sample in sample_running_tasks(stats, batch, now_s):
+async def sum_tasks(view: StatsView, time_slice: TimeSlice, **keys: str) -> TaskSum:
+    """Return the sums over the running tasks that match `keys`, which are as in `Rows.by`."""
+    rows, total = view.cluster.tasks, TaskSum()
+    tasks = map(rows.require, rows.list_ids(**keys))
+    while step := list(islice(tasks, _TASKS_PER_STEP)):
+        for task, sample in sample_running_tasks(view.stats, step, view.now_s):
             total.add(task, sample)
+        await time_slice.yield_if_over()
     return total

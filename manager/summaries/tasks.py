@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import cache, partial
+from functools import cache, partial, reduce
 from itertools import chain, islice
 
 from msgspec import Struct
@@ -31,6 +31,9 @@ from manager.summaries.services import find_services
 from manager.summaries.steps import iter_steps, render_page, select_by_name
 from process.times import to_api_time
 
+# Sorting up to this many tasks again is faster than finding them among all.
+_MAX_REGROUPED_TASKS = 1000
+
 
 class TaskCriteria(Struct, frozen=True, kw_only=True):
     """The filters of a list of tasks. The caller checks the right to inspect `secret`."""
@@ -46,9 +49,10 @@ async def summarize_tasks(
     env: ClusterEnv, indexes: TaskIndexCache, query: SummaryQuery, criteria: TaskCriteria
 ) -> SummaryPage[TaskSummary]:
     """Return a page of the tasks of services. Errors: a NotFound subclass, AmbiguousRef."""
-    async with indexes.open(env.store) as (view, index):
+    async with indexes.open(env.store) as (view, whole):
         versions = _number_versions(view, criteria.secret)
         ids = _find_ids(view, query.ref, criteria.node, versions)
+        index = whole if ids is None or len(ids) > _MAX_REGROUPED_TASKS else whole.regroup(ids)
         services = await select_by_name(
             find_services(view, criteria.service, criteria.stack),
             lambda service: bool(index.get(service.id).select(criteria.state)),
@@ -82,7 +86,7 @@ def _find_ids(view: View, ref: str, node: str, versions: Mapping[str, int]) -> s
         id_sets.append(set(tasks.list_ids(node=resolve(NODES, view.nodes, node).id)))
     if versions:
         id_sets.append(set(chain.from_iterable(tasks.list_ids(content=id_) for id_ in versions)))
-    return set.intersection(*id_sets) if id_sets else None
+    return reduce(set.intersection, id_sets) if id_sets else None
 
 
 async def _filter(

@@ -49,6 +49,8 @@ def check_quorum(voters: Sequence[Voter], *, has_leader: bool) -> Iterator[Findi
 def check_nodes(view: View) -> Iterator[Finding]:
     """Report nodes that are down, and drains in progress."""
     for node in view.nodes.scan():
+        if node.drain is None and is_up(node):
+            continue
         subject = FindingSubject("node", node.display_name)
         is_unique = view.nodes.count(name=subject.name) == 1
         ref = shlex.quote(subject.name) if is_unique else node.id

@@ -93,6 +93,22 @@ def list_uses(view: View, versions: Sequence[T], label_uses: LabelUses) -> list[
     return sorted(uses, key=lambda use: (-use.Version, use.Service, use.Use))
 
 
+def list_users(view: View, version_id: str, label_uses: LabelUses) -> set[str]:
+    """Return the referrers that `list_uses` names for a version, without visiting every task."""
+    names = {referrer for referrer, _ in label_uses.get(version_id, ())}
+    task_ids = set(view.tasks.list_ids(content=version_id))
+    for service in list_services_using(view, [version_id]):
+        specs = list_sides(view, service).values()
+        if any(version_id in secret_and_config_ids(spec.TaskTemplate) for spec in specs):
+            names.add(service.spec.Name)
+    while task_ids:
+        task = view.tasks.require(task_ids.pop())
+        if is_active(task) and version_id in list_notified_ids(task):
+            names.add(task.service_name)
+            task_ids.difference_update(view.tasks.list_ids(service=task.service_id))
+    return names
+
+
 def _iter_task_uses(view: View, base_uses: Mapping[str, VersionUse]) -> Iterator[VersionUse]:
     tasks = {task.id: task for id_ in base_uses for task in view.tasks.by(content=id_)}
     sides: dict[str, dict[str, ServiceSpec]] = {}

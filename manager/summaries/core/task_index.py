@@ -100,6 +100,13 @@ class TaskIndex:
         """Return a service's tasks."""
         return self._services.get(service_id, _NO_TASKS)
 
+    def regroup(self, task_ids: Iterable[str]) -> TaskIndex:
+        """Return a read-only index of a few tasks."""
+        part = TaskIndex()
+        for entry in filter(None, map(self._entries.get, task_ids)):
+            part._add(entry)
+        return part
+
     def count_tasks(self, services: Iterable[Service]) -> tuple[int, int]:
         """Return the running and the desired tasks. A job desires only the tasks that run."""
         running = desired = 0
@@ -151,7 +158,10 @@ class TaskIndex:
         task = view.tasks.get(task_id)
         if task is None or (service := view.services.get(task.service_id)) is None:
             return
-        entry = self._entries[task.id] = build_entry(task, service, view.nodes.get(task.node_id))
-        if service.id not in self._services:
-            self._services[service.id] = IndexedTasks()
-        self._services[service.id].add(entry)
+        self._add(build_entry(task, service, view.nodes.get(task.node_id)))
+
+    def _add(self, entry: TaskEntry) -> None:
+        self._entries[entry.id] = entry
+        if entry.service_id not in self._services:
+            self._services[entry.service_id] = IndexedTasks()
+        self._services[entry.service_id].add(entry)

@@ -143,6 +143,14 @@ async def test_down_node_changes_counts_and_problems(api: ApiHarness) -> None:
     assert await list_column(api, "tasks?state=problems&node=w2", "State") == ["pending"]
 
 
+async def test_stack_status_is_the_same_with_the_index(api: ApiHarness) -> None:
+    without_index = await api.app.get("/stacks/shop")
+
+    await list_column(api, "stacks")
+
+    assert await api.app.get("/stacks/shop") == without_index
+
+
 async def test_nodes_are_in_natural_order_after_the_managers(api: ApiHarness) -> None:
     await api.cluster.store.update(lambda tx: tx.nodes.create(worker_node(10)))
     description = replace(manager_node(1).description, Hostname="zeta")

@@ -122,6 +122,8 @@ async def test_ended_task_is_listed_only_with_history(harness: StatsHarness) -> 
         ({"filters": {"stack": ["shop"]}}, ["shop_db.3"]),
         ({"filters": {"node": ["host-w1"], "service": ["web"]}}, ["web.1", "web.10"]),
         ({"filters": {"name": ["web.2."]}}, ["web.2"]),
+        ({"filters": {"id": ["task1", "task10", "gone"]}}, ["web.1", "web.10"]),
+        ({"filters": {"id": ["task"], "node": ["w1"], "service": ["web"]}}, ["web.1", "web.10"]),
         ({"filters": {"label": ["other"]}}, []),
     ],
 )

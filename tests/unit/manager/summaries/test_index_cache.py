@@ -2,8 +2,26 @@
 
 from __future__ import annotations
 
+from math import inf
+
+import pytest
+
+from manager.core.objects.task import Task
+from manager.summaries import index_cache
 from manager.summaries.index_cache import TaskIndexCache
 from tests.fakes.small_cluster import small_cluster, until
+
+
+@pytest.mark.parametrize(("frequent_s", "is_built"), [(inf, True), (0, False)])
+async def test_only_frequent_reports_build_the_index_in_parts(
+    monkeypatch: pytest.MonkeyPatch, frequent_s: float, is_built: bool
+) -> None:
+    monkeypatch.setattr(index_cache, "_FREQUENT_S", frequent_s)
+    async with small_cluster() as cluster:
+        cache, store = TaskIndexCache(), cluster.store
+        await store.batch(lambda tx, n=n: tx.tasks.create(Task(id=f"t{n}")) for n in range(4000))
+
+        assert [await cache.try_update(store) for _ in range(3)] == [False, False, is_built]
 
 
 async def test_idle_index_is_freed() -> None:

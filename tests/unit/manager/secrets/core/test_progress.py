@@ -30,8 +30,10 @@ from tests.unit.manager.secrets.harness import (
 
 
 async def wait_for_result(cluster: ServiceCluster, step_s: float = 0) -> ServiceRotation:
+    store = cluster.cluster.store
+
     def assess() -> ServiceRotation:
-        [progress] = inspect_rotation(cluster.cluster.env, SECRET, "key").Services
+        [progress] = inspect_rotation(store.view(), SECRET, "key", store.now_ns()).Services
         return progress
 
     def has_ended() -> bool:
@@ -134,7 +136,8 @@ async def test_task_that_is_being_replaced_is_not_counted_beside_its_successor()
             agent.outcome = lambda _: TaskState.STARTING
         await rotate(cluster, b"two")
         await cluster.settle(lambda: cluster.store.view().tasks.count(service=service_id) > 3)
+        store = cluster.cluster.store
 
-        [progress] = inspect_rotation(cluster.cluster.env, SECRET, "key").Services
+        [progress] = inspect_rotation(store.view(), SECRET, "key", store.now_ns()).Services
 
         assert progress.Message == "0 of 3 tasks run with this version"
