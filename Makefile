@@ -167,6 +167,9 @@ bench-access: test-environment ## measure authorization, lists that are filtered
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 
+bench-dashboard: test-environment ## measure the dashboard in Chromium, with up to 1,000 simulated agents; ARGS=--help
+	$(BIN)/python -m bench.dashboard $(ARGS)
+
 bench-builds: environment ## compare built images with BuildKit's, file by file; ARGS=--help
 	@packaging/system_packages.sh bench
 	@packaging/docker_plugins.sh >/dev/null
