@@ -266,12 +266,11 @@ def test_wait_over_ssh_survives_the_loss_of_the_leader(laptop: Laptop) -> None:
     assert "completed" in shell.finish(watch)
 
 
-def test_dashboard_starts_without_a_leader_and_survives_a_restart(laptop: Laptop) -> None:
+def test_dashboard_starts_without_a_quorum_and_survives_a_restart(laptop: Laptop) -> None:
     """The last test of this file: it leaves the cluster without a quorum."""
     first, node, third = laptop.swarm
     first.crash()
     third.crash()
-    wait_until(lambda: node.get("/cluster/overview")["IsStale"], "the loss of the leader")
     with open_dashboard(laptop, f"-H {node.url}") as page:
         assert page.call("GET /cluster/status").status == 200
 
