@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
+.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
