@@ -97,7 +97,8 @@ format: environment dashboard-tools ## format the code with ruff and biome
 	$(BIN)/ruff format .
 	$(NPM_RUN) format
 
-dashboard: dashboard-tools ## build dashboard/static from dashboard/web
+dashboard: environment dashboard-tools ## build dashboard/static from dashboard/web
+	$(BIN)/python packaging/dashboard_types.py
 	$(NPM_RUN) build
 
 protos: environment ## generate the gRPC stubs

@@ -55,8 +55,9 @@ export function formatWords(identifier: string): string {
   return identifier.replace(/[_-]/g, " ");
 }
 
+/** Capitalize the first word, unless it looks like a name or an address. */
 export function capitalize(text: string): string {
-  return text.charAt(0).toUpperCase() + text.slice(1);
+  return text.replace(/^[a-z](?=[a-z-]*( |$))/, (letter) => letter.toUpperCase());
 }
 
 /** Remove a log line's colours, and escape characters that would hide or reorder its text. */

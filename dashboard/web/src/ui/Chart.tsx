@@ -6,6 +6,7 @@ import { theme } from "~/state/theme";
 
 const HEIGHT = 150;
 const MIN_SPAN_S = 30;
+const TICK_STEPS_S = [10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21600, 86400, 604800];
 const POWERS_OF_TWO = Array.from({ length: 50 }, (_, power) => 2 ** power);
 
 export interface Line {
@@ -92,6 +93,7 @@ function buildOptions(
   };
   const formatTimes: uPlot.Axis.Values = (_plot, ticks, _axis, _space, stepS) =>
     ticks.map((time) => formatClock(1000 * time).slice(0, stepS < 60 ? 8 : 5));
+  const isFilled = lines.filter((line) => !line.isDashed).length === 1;
   return {
     width: element.clientWidth,
     height: HEIGHT,
@@ -106,7 +108,14 @@ function buildOptions(
       y: { range: (_plot, _min, max) => [0, Math.max(1.1 * max, minTop)] },
     },
     axes: [
-      { ...axis, size: 24, space: 70, grid: { show: false }, values: formatTimes },
+      {
+        ...axis,
+        size: 24,
+        space: 60,
+        incrs: TICK_STEPS_S,
+        grid: { show: false },
+        values: formatTimes,
+      },
       {
         ...axis,
         size: 64,
@@ -116,7 +125,10 @@ function buildOptions(
         ...(isBytes && { incrs: POWERS_OF_TWO }),
       },
     ],
-    series: [{}, ...lines.map((line) => buildSeries(line, resolveColor(element, line.color)))],
+    series: [
+      {},
+      ...lines.map((line) => buildSeries(line, resolveColor(element, line.color), isFilled)),
+    ],
   };
 }
 
@@ -124,12 +136,12 @@ function getTimeRange(first: number, last: number): [number, number] {
   return [Math.min(first, last - MIN_SPAN_S), last];
 }
 
-function buildSeries({ isDashed, isStepped }: Line, rgb: string): uPlot.Series {
+function buildSeries({ isDashed, isStepped }: Line, rgb: string, isFilled: boolean): uPlot.Series {
   return {
     stroke: rgb,
     width: isDashed ? 1.5 : 2,
     points: { show: false, size: 5, fill: rgb, filter: listIsolatedPoints },
-    ...(isDashed ? { dash: [4, 4] } : { fill: rgb.replace(")", ", 0.08)") }),
+    ...(isDashed ? { dash: [4, 4] } : isFilled && { fill: rgb.replace(")", ", 0.1)") }),
     ...(isStepped && { paths: uPlot.paths.stepped?.({ align: 1 }) }),
   };
 }

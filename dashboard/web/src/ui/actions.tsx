@@ -45,7 +45,7 @@ export function ActionDialog(props: DialogProps) {
   useLayoutEffect(() => {
     dialog.current?.showModal();
     (dialog.current?.querySelector<HTMLElement>("input, textarea") ?? cancel.current)?.focus();
-  }, []);
+  }, [props.title]); // also at the next step, so that a second Enter confirms nothing
 
   function close() {
     if (!dialog.current) return;

@@ -32,7 +32,7 @@ export function SearchBox({ label, param = "search" }: { label: string; param?: 
 interface ChoiceProps {
   label: string;
   param: string;
-  /** Each value with its label. The default has the value "". */
+  /** Each value with its label. The value "" removes the parameter. */
   options: [string, string][];
 }
 
@@ -52,8 +52,7 @@ export function Select({ label, param, options }: ChoiceProps) {
   );
 }
 
-export function Segments({ label, param, options }: ChoiceProps) {
-  const current = useParams()[param] ?? "";
+export function Segments({ label, param, options, current }: ChoiceProps & { current: string }) {
   return (
     <fieldset class="segments" aria-label={label}>
       {options.map(([value, text]) => (

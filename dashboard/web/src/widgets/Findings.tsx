@@ -1,3 +1,4 @@
+import type { ComponentChildren } from "preact";
 import type { Finding, Overview } from "~/api/types";
 import { capitalize } from "~/core/format";
 import { path } from "~/core/url";
@@ -12,7 +13,13 @@ import { Notice } from "~/ui/states";
 export const isAboutRollout = ({ Kind, Reason }: Finding) =>
   Kind === "service" && /^(rollout-|rolling-out)/.test(Reason);
 
-export function FindingItem({ finding }: { finding: Finding }) {
+export function FindingItem({
+  finding,
+  children,
+}: {
+  finding: Finding;
+  children?: ComponentChildren;
+}) {
   const { Level, Kind, Name, Reason, Message } = finding;
   return (
     <li>
@@ -29,6 +36,7 @@ export function FindingItem({ finding }: { finding: Finding }) {
           {Name && <small>{Kind}</small>}
           <Badge state={Reason} tone={getTone(Level)} />
         </div>
+        {children}
         <p>{capitalize(Message)}</p>
         {finding.Command && <Command text={finding.Command} />}
       </div>

@@ -62,8 +62,13 @@ function alignHistories(histories: UsageHistory[]) {
   }
   const allSteps = [...MemoryBytes.keys()];
   const steps = allSteps.slice(allSteps.find((step) => sumStep("MemoryBytes", step) !== null));
+  const times = steps.map((step) => Date.parse(Start) / 1000 + step * StepSeconds);
+  // The last step lasts until now, so even a single step draws a line.
+  const end = times
+    .slice(-1)
+    .map((start) => Math.min(Math.max(Date.now() / 1000, start + 1), start + StepSeconds));
   return {
-    times: steps.map((step) => Date.parse(Start) / 1000 + step * StepSeconds),
-    sum: (metric: Metric) => steps.map((step) => sumStep(metric, step)),
+    times: [...times, ...end],
+    sum: (metric: Metric) => [...steps, ...steps.slice(-1)].map((step) => sumStep(metric, step)),
   };
 }

@@ -59,6 +59,7 @@ function LogLines({
   const [isPaused, setPaused] = useState(false);
   const [tail] = useState(Math.ceil((search ? SEARCHED_LINES : MAX_LINES / 2) / (taskCount || 1)));
   const { items, isTruncated, append } = useTail<StackLogLine>(MAX_LINES, isPaused);
+  const [colors] = useState(new Map<string, number>());
   const box = useRef<HTMLElement>(null);
 
   useEffect(() => {
@@ -83,7 +84,7 @@ function LogLines({
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
       <section ref={box} class="log" aria-label="Lines" tabIndex={0} onScroll={pauseIfScrolledUp}>
         {items.map((line) => (
-          <LogLine key={line.number} line={line} search={search} />
+          <LogLine key={line.number} line={line} colors={colors} search={search} />
         ))}
         {!items.length && (
           <Empty icon="search" title={search ? `No line contains “${search}”` : "No output yet"}>
@@ -106,19 +107,26 @@ function LogLines({
   );
 }
 
+interface LineProps {
+  line: StackLogLine;
+  search: string;
+  /** By task id. Tasks get the colours in turn. */
+  colors: Map<string, number>;
+}
+
 /** A line never changes, so it is rendered once. */
-function LogLine({ line, search }: { line: StackLogLine; search: string }) {
+function LogLine({ line, search, colors }: LineProps) {
   return useMemo(() => {
     if (line.Error) return <p class="log-error">{line.Error}</p>;
-    const color = Number.parseInt(line.TaskID.slice(-4), 36) % TASK_COLORS;
+    if (!colors.has(line.TaskID)) colors.set(line.TaskID, colors.size % TASK_COLORS);
     return (
       <p class={line.Stream}>
         <Timestamp timeMs={Date.parse(line.Time)} />{" "}
         <span
-          class={`log-task color-${color}`}
+          class={`log-task color-${colors.get(line.TaskID)}`}
           title={`${line.Task}.${line.TaskID} on ${line.Node}, ${line.Stream}`}
         >
-          {line.Task}
+          {line.Task}.{line.TaskID.slice(0, 4)}
         </span>{" "}
         <samp>{highlight(formatLogText(line.Text), search)}</samp>
       </p>

@@ -7,6 +7,9 @@ import { Select } from "~/ui/filters";
 import { Card } from "~/ui/layout";
 import { Empty, Loaded } from "~/ui/states";
 
+/** It repeats the change of the image. */
+const IMAGE_LABEL = "Labels.com.docker.stack.image";
+
 interface Props {
   /** The path of a stack or service. */
   base: string;
@@ -45,9 +48,11 @@ export function RevisionChanges({ base, numbers }: Props) {
                   <strong>{Name}</strong>
                   <Badge state={`${Action}d`} />
                 </p>
-                {Fields.map((field) => (
-                  <Field key={field.Path} change={field} />
-                ))}
+                {Fields.filter(({ Path }) => Path !== IMAGE_LABEL || Fields.length === 1).map(
+                  (field) => (
+                    <Field key={field.Path} change={field} />
+                  ),
+                )}
               </div>
             ))
           )

@@ -1,3 +1,4 @@
+import { useState } from "preact/hooks";
 import type { TaskSummary } from "~/api/types";
 import { formatImage } from "~/core/format";
 import { path } from "~/core/url";
@@ -14,23 +15,26 @@ import { PagedTable } from "~/ui/Table";
 import { RelativeTime } from "~/ui/Time";
 
 const STATES: [string, string][] = [
-  ["", "Current"],
+  ["current", "Current"],
   ["problems", "Problems"],
   ["all", "All"],
 ];
 
 interface Props {
   title?: string;
+  /** Start with the ended tasks too, whose errors say why nothing runs. */
+  isDown?: boolean;
   filters: { service?: string; stack?: string; node?: string; secret?: string };
 }
 
-export function TaskList({ title = "Tasks", filters }: Props) {
-  const { state = "current" } = useParams();
+export function TaskList({ title = "Tasks", isDown, filters }: Props) {
+  const [firstState] = useState(isDown ? "all" : "current");
+  const { state = firstState } = useParams();
   const list = useList("tasks", { ...filters, state });
   const may = useMay();
   const tools = (
     <>
-      <Segments label="State" param="state" options={STATES} />
+      <Segments label="State" param="state" options={STATES} current={state} />
       <SearchBox label="Search tasks" />
     </>
   );

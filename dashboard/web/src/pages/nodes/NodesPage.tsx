@@ -18,7 +18,8 @@ const STATES: [string, string][] = [
 
 export function NodesPage() {
   useEvents();
-  const list = useList("nodes", { state: useParams().state });
+  const { state = "" } = useParams();
+  const list = useList("nodes", { state });
   const getStats = useUsage("nodes", list);
   const renderUsage = (resource: keyof ResourceAmount) => (node: NodeSummary) => {
     const { Usage, Capacity } = getStats(node) ?? {};
@@ -32,7 +33,7 @@ export function NodesPage() {
   };
   const tools = (
     <>
-      <Segments label="State" param="state" options={STATES} />
+      <Segments label="State" param="state" options={STATES} current={state} />
       <SearchBox label="Search nodes" />
     </>
   );

@@ -1,13 +1,15 @@
 import type { ComponentChildren } from "preact";
-import type { ClusterSummary, Finding, Overview } from "~/api/types";
+import type { ClusterSummary, Finding, Overview, RolloutStatus } from "~/api/types";
 import { formatCount, formatNumber } from "~/core/format";
+import { Steps } from "~/pages/rollout/Steps";
+import { useMay } from "~/state/context";
 import { useEvents } from "~/state/events";
 import { useQuery } from "~/state/query";
 import { setParams, useParams } from "~/state/router";
 import { Badge } from "~/ui/Badge";
 import { Card, PageHeader } from "~/ui/layout";
 import { Empty, Loaded } from "~/ui/states";
-import { FindingItem } from "~/widgets/Findings";
+import { FindingItem, isAboutRollout } from "~/widgets/Findings";
 import { Certificates, Managers, Totals } from "./cluster";
 
 const SHORT_LIST = 5;
@@ -58,6 +60,9 @@ export function OverviewPage() {
   );
 }
 
+const isActiveRollout = (finding: Finding) =>
+  isAboutRollout(finding) && finding.Reason !== "rollout-aborted";
+
 interface ListProps {
   findings: Finding[];
   total: number;
@@ -67,12 +72,26 @@ interface ListProps {
 
 function FindingList({ findings, total, children }: ListProps) {
   const shown = useParams().findings ? findings : findings.slice(0, SHORT_LIST);
+  const hasRollouts = useMay()("list rollout") && shown.some(isActiveRollout);
+  const { data: rollouts } = useQuery<RolloutStatus[]>(hasRollouts && "/cluster/rollouts", {
+    version: shown
+      .filter(isActiveRollout)
+      .map((finding) => finding.Message)
+      .join(),
+    ignoresEvents: true,
+  });
+  function renderSteps(finding: Finding) {
+    const rollout = rollouts?.find(({ Service }) => Service === finding.Name);
+    return rollout && isActiveRollout(finding) && <Steps rollout={rollout} />;
+  }
   if (!findings.length) return <>{children}</>;
   return (
     <>
       <ul class="findings">
         {shown.map((finding, index) => (
-          <FindingItem key={index} finding={finding} />
+          <FindingItem key={index} finding={finding}>
+            {renderSteps(finding)}
+          </FindingItem>
         ))}
       </ul>
       {shown.length < total && (

@@ -35,7 +35,7 @@ function ServiceView({ service, tab }: { service: ServiceSummary; tab: string })
     <>
       <Problems kind="service" name={Name} />
       <LoadCharts kind="services" filters={{ id: [ID] }} />
-      <TaskList filters={{ service: ID }} />
+      <TaskList filters={{ service: ID }} isDown={RunningTasks === 0} />
       <Settings service={service} />
     </>
   );

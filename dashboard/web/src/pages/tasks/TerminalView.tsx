@@ -33,7 +33,8 @@ export function TerminalView({ task }: { task: TaskSummary }) {
         splitWords(command),
         {
           signal,
-          onOpen: () => setStatus("Connected. Shift+Tab leaves the terminal."),
+          onOpen: () =>
+            setStatus("Connected. Shift+Tab leaves the terminal. Type exit when you are done."),
         },
       );
       setStatus(`The command exited with ${exitCode}.`);
