@@ -12,6 +12,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import pytest
 
 from api.access.failures import BURST
+from tests.browser import CHROMIUM, launch_chromium
 from tests.hosted_dashboard import PageClient
 from tests.integration.managers.process import wait_until
 from tests.integration.managers.test_logins import POLICY, Site, create_site
@@ -199,6 +200,29 @@ def test_person_without_a_grant_is_refused(site: Site, corp: PersonProvider) -> 
     response = open_page(site).log_in(**sign_on(site, corp, "eve"))
 
     assert (response.status, "corp:eve has no grant" in response.message) == (403, True)
+
+
+@pytest.mark.skipif(CHROMIUM is None, reason="needs chromium")
+def test_single_sign_on_in_chromium_returns_to_the_shared_page(site: Site, corp) -> None:
+    address = f"https://{get_host(site)}/dashboard/nodes"
+    with launch_chromium() as chromium:
+        tab = chromium.new_page(ignore_https_errors=True)
+        tab.set_default_timeout(60_000)
+        # The provider's pages import a font from the internet.
+        tab.route(lambda url: "fonts." in urlsplit(url).netloc, lambda route: route.abort())
+        tab.goto(address)
+
+        tab.get_by_role("button", name="Log in with corp").click()
+        tab.locator("[name=login]").fill("bob")
+        tab.locator("[name=password]").fill("bob")
+        tab.get_by_role("button", name="Sign-in").click()
+        tab.get_by_role("button", name="Continue").click()
+
+        tab.get_by_text("corp:bob").wait_for()
+        assert (tab.url, tab.evaluate("document.cookie")) == (address, "")
+        tab.get_by_role("button", name="Log out").click()
+        tab.get_by_label("Token").wait_for()
+        assert tab.context.cookies(address) == []
 
 
 def test_session_outlasts_a_lost_quorum_and_a_restart(sites, site: Site, page) -> None:
