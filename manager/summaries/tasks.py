@@ -29,7 +29,7 @@ from manager.summaries.core.task_entry import TaskEntry, get_recency_key
 from manager.summaries.index_cache import TaskIndexCache
 from manager.summaries.services import find_services
 from manager.summaries.steps import iter_steps, render_page, select_by_name
-from process.times import to_api_time
+from process.times import ZERO_TIME, to_api_time
 
 # Sorting up to this many tasks again is faster than finding them among all.
 _MAX_REGROUPED_TASKS = 1000
@@ -129,6 +129,8 @@ def _render(
         DesiredState=task.desired_state.value,
         Message=status.Message,
         Error=status.Err,
-        Since=status.Timestamp or to_api_time(task.meta.created_ns),
+        Since=to_api_time(task.meta.created_ns)
+        if status.Timestamp == ZERO_TIME
+        else status.Timestamp,
         SecretVersion=next((versions[id_] for id_ in content_ids if id_ in versions), 0),
     )

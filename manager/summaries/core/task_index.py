@@ -127,7 +127,7 @@ class TaskIndex:
         """Mark the entries that differ in another state, even if the last update is unfinished."""
         earlier, self._view = self._view, View(view.state)
         self._outdated_ids.update(view.list_changed_ids(TASKS, earlier))
-        if self._entries:
+        if len(earlier.tasks):  # otherwise all tasks are marked already
             self._mark_dependents(earlier, NODES, get_node_inputs)
             self._mark_dependents(earlier, SERVICES, get_service_inputs)
 

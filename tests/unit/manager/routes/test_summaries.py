@@ -131,6 +131,12 @@ async def test_bad_parameters_and_unknown_objects_are_errors(api: ApiHarness) ->
     assert actual == expected
 
 
+async def test_task_without_a_timestamp_shows_its_creation(api: ApiHarness) -> None:
+    task = await api.app.get("/tasks/task3")
+
+    assert await list_column(api, "tasks?ref=task3", "Since") == [task["CreatedAt"]]
+
+
 async def test_down_node_changes_counts_and_problems(api: ApiHarness) -> None:
     assert await list_column(api, "services", "RunningTasks") == [1, 2]
 

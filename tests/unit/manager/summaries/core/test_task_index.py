@@ -106,6 +106,15 @@ def test_update_reads_only_the_changed_task() -> None:
     assert (index.update_some(1), len(index.get("web").all)) == (False, 98)
 
 
+def test_task_is_indexed_once_its_service_exists() -> None:
+    view = commit(View(empty_state()), "task", {"t1": Task(id="t1", service_id="web")})
+    index = update(TaskIndex(), view)
+
+    update(index, commit(view, "service", {"web": WEB}))
+
+    assert len(index.get("web").all) == 1
+
+
 def test_index_follows_a_restored_snapshot() -> None:
     index = TaskIndex()
     for id_ in ("old", "new"):
