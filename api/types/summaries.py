@@ -1,6 +1,7 @@
 """The responses under /cluster/summary: short rows for tables, searched and paged by a manager.
 
 In each row, `Stack` is the stack that owns the object, and so decides who may change it.
+The `RunningTasks` of a stack and of the cluster count at most each service's desired tasks.
 """
 
 from __future__ import annotations
@@ -55,6 +56,7 @@ class ServiceSummary(Struct, frozen=True, kw_only=True):
     DesiredTasks:  equal to RunningTasks for a job.
     UpdateState:   as in `UpdateStatus`; "" before the first update.
     RolloutState:  the state of the last rollout; "" without one, or if it is outdated.
+    IsHalted:      a failure or missing data has paused the rollout.
     """
 
     ID: str
@@ -67,6 +69,7 @@ class ServiceSummary(Struct, frozen=True, kw_only=True):
     Revision: int
     UpdateState: str
     RolloutState: str
+    IsHalted: bool
     UpdatedAt: str
 
 

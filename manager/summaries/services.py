@@ -14,6 +14,7 @@ from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
 from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import is_latest_update
+from manager.core.rollout.reasons import is_halted
 from manager.core.store.query import View
 from manager.stacks.core.history import find_latest
 from manager.stacks.core.members import list_services
@@ -81,13 +82,14 @@ def _render_service(view: View, index: TaskIndex, service: Service) -> ServiceSu
         Revision=revisions[-1].number if revisions else 1,
         UpdateState="" if service.update_status is None else service.update_status.State,
         RolloutState=rollout.state if rollout and is_latest_update(service, rollout) else "",
+        IsHalted=rollout is not None and is_halted(rollout),
         UpdatedAt=to_api_time(service.meta.updated_ns),
     )
 
 
 def _render_stack(view: View, index: TaskIndex, stack: str) -> StackSummary:
     services, revision = list_services(view, stack), find_latest(view, stack)
-    running, desired = index.count_tasks(services)
+    running, desired = index.sum_tasks(services)
     return StackSummary(
         Name=stack,
         Services=len(services),

@@ -119,6 +119,11 @@ class TaskIndex:
                 desired += tasks.desired_count if service.job is None else tasks.running_count
         return running, desired
 
+    def sum_tasks(self, services: Iterable[Service]) -> tuple[int, int]:
+        """Count without surplus tasks, which would hide another service's missing tasks."""
+        counts = [self.count_tasks([service]) for service in services]
+        return sum(map(min, counts)), sum(desired for _, desired in counts)
+
     def count_slots(self, services: Iterable[Service]) -> dict[str, SlotCounts]:
         """Return the overview's facts about the replicated services, by id."""
         return {s.id: self.get(s.id).count_slots() for s in services if s.spec.Mode.Replicated}

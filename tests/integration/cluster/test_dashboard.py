@@ -50,6 +50,7 @@ POLICY = AccessPolicy(
     Scopes=[AccessScope(Name="sales", Stacks=["shop"], Managers=True)],
     Grants=[
         Grant(Group="viewers", Role="viewer", Scope="*"),
+        Grant(Group="operators", Role="operator", Scope="*"),
         Grant(Group="sales", Role="deployer", Scope="sales"),
     ],
 )
@@ -219,6 +220,34 @@ def test_canary_is_watched_promoted_once_and_aborted(page: Page, manager: Host) 
     expect(step).to_have_text("50%Aborted")
     expect(card(page, "Past rollouts")).to_contain_text("aborted by hand")
     assert manager.get("/services/web/rollout")["State"] == "aborted"
+
+    link(page, "Revisions").click()
+    expect(rows(page, "Revision 2")).to_contain_text("aborted")
+    button(rows(page, "Revision 2"), "Roll back").click()
+    expect(page.get_by_role("dialog")).to_contain_text("The rollout of this revision was aborted.")
+
+
+def test_open_dialog_does_not_promote_after_a_failure(log_in, manager: Host) -> None:
+    settings = ("strategy=canary", "steps=50:pause,100", "on-fail=pause")
+    labels = [f"--label=skep.rollout.{setting}" for setting in settings]
+    create_service(manager, "cart", "--constraint=node.hostname==host0", *labels, *SLEEPER)
+    wait_for_tasks(manager, "cart", 1)
+    manager.docker("service", "update", "-d", "--container-label-add=side=new", "cart")
+    page = log_in("otto", ["operators"], "services/cart/rollout")
+    dialog = page.get_by_role("dialog")
+    button(page, "Promote to 100%").click()
+
+    manager.docker("kill", manager.docker("ps", "-qf", "label=side=new").stdout.strip())
+    expect(page.locator(".page-header")).to_contain_text("rollout halted")
+    button(dialog, "Promote to 100%").click()
+
+    expect(dialog).to_contain_text("has failed since you opened this dialog")
+    assert manager.get("/services/cart/rollout")["Step"] == 1
+    button(dialog, "Cancel").click()
+    button(page, "Abort").click()
+    confirm(page, "Abort", "skep rollout abort cart")
+    expect(page.locator("[aria-current=step]")).to_contain_text("Aborted")
+    expect(button(page, "Retry")).to_have_count(0)  # it needs the right to update the service
 
 
 def test_logs_are_merged_followed_searched_and_shown_as_text(page: Page, manager: Host) -> None:

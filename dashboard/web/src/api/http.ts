@@ -77,7 +77,7 @@ async function exchange(method: string, target: string, { body, signal }: Reques
 
 function parseMessage(text: string): string | undefined {
   try {
-    return JSON.parse(text).message;
+    return JSON.parse(text).message.replace(/^rpc error: code = \w+ desc = /, "");
   } catch {
     return undefined; // a proxy's error page
   }

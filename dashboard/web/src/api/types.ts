@@ -721,6 +721,7 @@ export interface ServiceSummary {
   Revision: number;
   UpdateState: string;
   RolloutState: string;
+  IsHalted: boolean;
   UpdatedAt: string;
 }
 

@@ -64,8 +64,9 @@ export function capitalize(text: string): string {
 export function formatLogText(text: string): string {
   return text
     .replace(/\p{Cc}(?<!\t)\[[\d;]*[mK]|\r$/gu, "")
+    .replaceAll("\r", "\n")
     .replace(
-      /(?!\t)[\p{Cc}\p{Bidi_Control}]/gu,
+      /(?![\t\n])[\p{Cc}\p{Bidi_Control}]/gu,
       (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
     );
 }

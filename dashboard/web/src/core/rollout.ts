@@ -15,6 +15,10 @@ export function isAtGate(rollout: RolloutStatus): boolean {
   return rollout.State === "paused" && !rollout.IsHalted && hasReachedGate;
 }
 
+export function hasFailed({ IsHalted, Checks }: RolloutStatus): boolean {
+  return IsHalted || Checks.some(({ State }) => State === "failing");
+}
+
 /** List the commands that make sense in the rollout's state. */
 export function listVerbs(rollout: RolloutStatus): RolloutVerb[] {
   const stepsLeft = rollout.Steps.length - rollout.Step;

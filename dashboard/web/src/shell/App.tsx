@@ -23,8 +23,13 @@ export function App() {
 }
 
 function Shell({ session }: { session: Session }) {
-  const status = useQuery<ClusterStatus>("/cluster/status", { everyMs: 2000, ignoresEvents: true });
   const { user, error, may } = useUser();
+  const query = useQuery<ClusterStatus>(may("inspect cluster") && "/cluster/status", {
+    everyMs: 2000,
+    ignoresEvents: true,
+  });
+  const status = may("inspect cluster") ? query : { error };
+
   const segments = useSegments();
   const object = segments.slice(0, 2).join("/");
   const main = useRef<HTMLElement>(null);

@@ -14,6 +14,7 @@ import { StackPage } from "~/pages/stacks/StackPage";
 import { StacksPage } from "~/pages/stacks/StacksPage";
 import { TaskPage } from "~/pages/tasks/TaskPage";
 import { TasksPage } from "~/pages/tasks/TasksPage";
+import { useMay } from "~/state/context";
 import type { IconName } from "~/ui/Icon";
 import { Link } from "~/ui/Link";
 import { PageHeader } from "~/ui/layout";
@@ -38,8 +39,10 @@ export const SECTIONS: Section[] = [
   { name: "audit", right: "list audit", List: AuditPage },
 ];
 
-export function Page({ segments: [first = "overview", name, tab = ""] }: { segments: string[] }) {
-  const section = SECTIONS.find((section) => section.name === first);
+export function Page({ segments: [first, name, tab = ""] }: { segments: string[] }) {
+  const may = useMay();
+  const home = SECTIONS.find(({ right }) => may(right)) ?? SECTIONS[0];
+  const section = first ? SECTIONS.find((section) => section.name === first) : home;
   if (section && !name) return <section.List />;
   if (section?.Detail && name) return <section.Detail name={name} tab={tab} />;
   return (

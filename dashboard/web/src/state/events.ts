@@ -1,9 +1,11 @@
 /** The tab's one event stream. Each page calls `useEvents` once, with the events that it needs. */
 
 import { useEffect, useMemo } from "preact/hooks";
+import { ApiError } from "~/api/http";
 import { followLines, type StreamState } from "~/api/stream";
 import type { ClusterEvent } from "~/api/types";
 import { withQuery } from "~/core/url";
+import { useMay } from "./context";
 import { refreshAfterEvent, refreshAll } from "./query";
 import { Store, useStore } from "./store";
 import { isVisible } from "./tab";
@@ -23,8 +25,10 @@ export function useEvents(filters: EventFilters = {}, onEvents?: (events: Cluste
   const encoded = JSON.stringify({ type: OBJECT_TYPES, ...filters });
   const position = useMemo(() => ({ cursor: "" }), [encoded]);
   const isShown = useStore(isVisible);
+  const mayWatch = useMay()("watch cluster");
   useEffect(() => {
-    if (!isShown) return;
+    if (!mayWatch) eventStream.set(new ApiError("events need the right “watch cluster”", 403));
+    if (!isShown || !mayWatch) return;
     return followLines<ClusterEvent>({
       maxSilenceMs: MAX_SILENCE_MS,
       getTarget() {
@@ -43,5 +47,5 @@ export function useEvents(filters: EventFilters = {}, onEvents?: (events: Cluste
         (isOutage ? refreshAll : refreshAfterEvent)();
       },
     });
-  }, [encoded, isShown]);
+  }, [encoded, isShown, mayWatch]);
 }

@@ -142,7 +142,7 @@ function buildSeries({ isDashed, isStepped }: Line, rgb: string, isFilled: boole
     width: isDashed ? 1.5 : 2,
     points: { show: false, size: 5, fill: rgb, filter: listIsolatedPoints },
     ...(isDashed ? { dash: [4, 4] } : isFilled && { fill: rgb.replace(")", ", 0.1)") }),
-    ...(isStepped && { paths: uPlot.paths.stepped?.({ align: 1 }) }),
+    ...(isStepped && { paths: uPlot.paths.stepped?.({ align: -1 }) }),
   };
 }
 

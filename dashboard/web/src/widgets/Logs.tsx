@@ -126,7 +126,7 @@ function LogLine({ line, search, colors }: LineProps) {
           class={`log-task color-${colors.get(line.TaskID)}`}
           title={`${line.Task}.${line.TaskID} on ${line.Node}, ${line.Stream}`}
         >
-          {line.Task}.{line.TaskID.slice(0, 4)}
+          {line.Task}.{line.Task === line.Service ? line.Node : line.TaskID.slice(0, 4)}
         </span>{" "}
         <samp>{highlight(formatLogText(line.Text), search)}</samp>
       </p>

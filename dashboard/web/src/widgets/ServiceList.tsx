@@ -16,7 +16,8 @@ import { RelativeTime } from "~/ui/Time";
 export function ServiceList({ title, stack }: { title: string; stack?: string }) {
   const list = useList("services", { stack });
   const getStats = useUsage("services", list);
-  const command = useMay()("create service") && "docker service create --name web -p 8080:80 nginx";
+  const command =
+    useMay()("create service") && !stack && "docker service create --name web -p 8080:80 nginx";
   return (
     <Card title={title} tools={<SearchBox label="Search services" />}>
       <PagedTable
@@ -51,7 +52,7 @@ export function ServiceBadge({ service }: { service: ServiceSummary }) {
   if (!isActive(service.RolloutState)) return <Badge state={getState(service)} />;
   return (
     <Link to={path`/services/${service.Name}/rollout`}>
-      <Badge state={`rollout ${service.RolloutState}`} />
+      <Badge state={`rollout ${service.IsHalted ? "halted" : service.RolloutState}`} />
     </Link>
   );
 }

@@ -69,7 +69,9 @@ function Progress({ rollout, stack }: { rollout: RolloutStatus; stack: string })
           </small>
           <Link to={changes}>Show changes</Link>
         </div>
-        {may("control rollout", stack) && !rollout.IsStale && <RolloutActions rollout={rollout} />}
+        {may("control rollout", stack) && !rollout.IsStale && (
+          <RolloutActions rollout={rollout} stack={stack} />
+        )}
       </header>
       <div class="card-body column">
         <Steps rollout={rollout} />
@@ -79,6 +81,9 @@ function Progress({ rollout, stack }: { rollout: RolloutStatus; stack: string })
           <p class="muted" role="status">
             {message}
           </p>
+        )}
+        {!isActive(State) && (
+          <p class="muted">The shares, graphs and checks below are the last ones before its end.</p>
         )}
         {rollout.IsOutdated && (
           <Notice tone="neutral">The service has been updated since this rollout.</Notice>

@@ -57,7 +57,12 @@ function describeStep(
     };
   }
   if (State === "starting") return { tone: "busy", fraction: 0, note: "Starting tasks" };
-  if (State === "baking") return { tone: "busy", fraction: 1, note: "Old tasks stand by" };
+  if (State === "baking")
+    return {
+      tone: "busy",
+      fraction: 1,
+      note: rollout.StableTasks ? "Old tasks stand by" : "Checks continue",
+    };
   const holdS = (step.Hold ?? 0) / 1e9;
   const note = elapsedS < holdS ? `${formatDuration(holdS - elapsedS)} left` : "Waits for checks";
   return { tone: "busy", fraction: elapsedS / holdS, note };

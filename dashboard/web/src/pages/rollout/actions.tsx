@@ -1,8 +1,9 @@
-import { post } from "~/api/http";
+import { get, post } from "~/api/http";
 import type { RolloutStatus } from "~/api/types";
-import { listVerbs, type RolloutVerb } from "~/core/rollout";
+import { hasFailed, listVerbs, type RolloutVerb } from "~/core/rollout";
 import { sh } from "~/core/shell";
 import { path, withQuery } from "~/core/url";
+import { useMay } from "~/state/context";
 import { ActionButton, ActionDialog } from "~/ui/actions";
 import { Notice } from "~/ui/states";
 
@@ -37,14 +38,18 @@ function describeVerbs({
       label: "Complete",
       done: "Completed",
       style: "primary",
-      effect: `The tasks of revision ${StableRevision} stop, so a rollback has to start them again.`,
+      effect: `The checks end, and any remaining tasks of revision ${StableRevision} stop.`,
     },
     pause: {
       label: "Pause",
       done: "Paused",
       effect: `The rollout stays at ${Share}%. A failed check still stops it.`,
     },
-    resume: { label: "Resume", done: "Resumed", effect: `Step ${Step} starts again.` },
+    resume: {
+      label: "Resume",
+      done: "Resumed",
+      effect: `Step ${Step} starts again, with ${Steps[Step - 1]?.Share}% of the traffic on revision ${NewRevision}.`,
+    },
     abort: {
       label: "Abort",
       done: "Aborted",
@@ -59,15 +64,18 @@ function describeVerbs({
   };
 }
 
-export function RolloutActions({ rollout }: { rollout: RolloutStatus }) {
+export function RolloutActions({ rollout, stack }: { rollout: RolloutStatus; stack: string }) {
+  const mayRetry = useMay()("update service", stack);
   const texts = describeVerbs(rollout);
   return (
     <div class="row">
-      {listVerbs(rollout).map((verb) => (
-        <ActionButton key={verb} label={texts[verb].label} class={texts[verb].style}>
-          <VerbDialog rollout={rollout} verb={verb} text={texts[verb]} />
-        </ActionButton>
-      ))}
+      {listVerbs(rollout)
+        .filter((verb) => verb !== "retry" || mayRetry)
+        .map((verb) => (
+          <ActionButton key={verb} label={texts[verb].label} class={texts[verb].style}>
+            <VerbDialog rollout={rollout} verb={verb} text={texts[verb]} />
+          </ActionButton>
+        ))}
     </div>
   );
 }
@@ -88,16 +96,27 @@ function VerbDialog({
     ...(verb === "promote" && { step: Step }),
   };
   const flags = Object.entries(guards).map(([name, value]) => ` --${name} ${value}`);
-  const overridesFailure =
-    verb.startsWith("promote") &&
-    (rollout.IsHalted || rollout.Checks.some(({ State }) => State === "failing"));
+  const advances = verb !== "abort" && verb !== "pause";
+  const overridesFailure = advances && hasFailed(rollout);
+  const target = path`/services/${Service}/rollout`;
+
+  async function run() {
+    // A failure changes neither the revision nor the step, so the guards would not notice it.
+    if (advances && !rollout.IsHalted) {
+      const current = await get<RolloutStatus>(target);
+      if (current.IsHalted || (hasFailed(current) && !overridesFailure))
+        throw new Error(`the rollout has failed since you opened this dialog: ${current.Message}`);
+    }
+    return post(withQuery(`${target}/${verb}`, guards));
+  }
+
   return (
     <ActionDialog
       title={`${Service}: ${text.label.toLowerCase()}?`}
       command={sh`skep rollout ${verb} ${Service}` + flags.join("")}
       confirm={text.label}
       isDangerous={verb === "abort" || verb === "promote-full" || overridesFailure}
-      run={() => post(withQuery(path`/services/${Service}/rollout/${verb}`, guards))}
+      run={run}
       done={`${text.done} the rollout of ${Service}`}
     >
       <p>{text.effect}</p>

@@ -50,7 +50,10 @@ function Secret({ secret }: { secret: SecretSummary }) {
 }
 
 function Rotation({ secret }: { secret: SecretSummary }) {
-  const { data } = useQuery<RotationStatus>(path`/secrets/${secret.ID}/rotation`);
+  const { data } = useQuery<RotationStatus>(path`/secrets/${secret.ID}/rotation`, {
+    everyMs: 2000,
+    ignoresEvents: true,
+  });
   if (!data?.Services.some(({ State }) => State !== "done")) return null;
   return (
     <Card title={`Rotation to version ${secret.Version}`}>

@@ -35,7 +35,9 @@ function ServiceView({ service, tab }: { service: ServiceSummary; tab: string })
     <>
       <Problems kind="service" name={Name} />
       <LoadCharts kind="services" filters={{ id: [ID] }} />
-      <TaskList filters={{ service: ID }} isDown={RunningTasks === 0} />
+      {may("list task", Stack) && (
+        <TaskList filters={{ service: ID }} isDown={RunningTasks === 0} />
+      )}
       <Settings service={service} />
     </>
   );
@@ -51,7 +53,7 @@ function ServiceView({ service, tab }: { service: ServiceSummary; tab: string })
       <PageHeader
         title={Name}
         parents={
-          Stack
+          Stack && may("inspect stack", Stack)
             ? [
                 ["Stacks", "/stacks"],
                 [Stack, path`/stacks/${Stack}`],

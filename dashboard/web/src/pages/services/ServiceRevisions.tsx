@@ -1,4 +1,4 @@
-import type { ServiceRevision, ServiceSummary } from "~/api/types";
+import type { RolloutResult, ServiceRevision, ServiceSummary } from "~/api/types";
 import { formatImage } from "~/core/format";
 import { path } from "~/core/url";
 import { useMay } from "~/state/context";
@@ -12,6 +12,9 @@ import { RelativeTime } from "~/ui/Time";
 import { RevisionChanges } from "~/widgets/RevisionChanges";
 import { RollBackService } from "./actions";
 
+const getImage = ({ Spec }: ServiceRevision) =>
+  formatImage(Spec.TaskTemplate.ContainerSpec?.Image ?? "");
+
 export function ServiceRevisions({ service }: { service: ServiceSummary }) {
   const base = path`/services/${service.Name}`;
   const query = useQuery<ServiceRevision[]>(`${base}/revisions`, {
@@ -19,6 +22,12 @@ export function ServiceRevisions({ service }: { service: ServiceSummary }) {
     ignoresEvents: true,
   });
   const may = useMay();
+  const { data: rollouts = [] } = useQuery<RolloutResult[]>(
+    may("inspect rollout", service.Stack) && `${base}/rollouts`,
+    { version: service.UpdatedAt, ignoresEvents: true },
+  );
+  const wasAborted = (row: ServiceRevision) =>
+    rollouts.some(({ State, NewRevision }) => State === "aborted" && NewRevision === row.Number);
   return (
     <Loaded query={query}>
       {(revisions) => (
@@ -35,22 +44,32 @@ export function ServiceRevisions({ service }: { service: ServiceSummary }) {
                     <>
                       <Link to={`${base}/revisions?to=${row.Number}`}>Revision {row.Number}</Link>{" "}
                       {row.IsCurrent && <Badge state="current" />}
+                      {wasAborted(row) && <Badge state="aborted" />}
                     </>
                   ),
                 },
                 {
                   title: "Image",
-                  cell: (row) => (
-                    <code>{formatImage(row.Spec.TaskTemplate.ContainerSpec?.Image ?? "")}</code>
-                  ),
+                  cell: (row) => <code>{getImage(row)}</code>,
                 },
                 { title: "Created", cell: (row) => <RelativeTime time={row.CreatedAt} /> },
-                { title: "Author", cell: (row) => row.Author },
+                {
+                  title: "Author",
+                  cell: (row) =>
+                    row.Author === "aborted rollout" ? "restored after an abort" : row.Author,
+                },
                 may("update service", service.Stack) && {
                   title: "Actions",
                   kind: "actions",
                   cell: (row) =>
-                    !row.IsCurrent && <RollBackService service={service} revision={row.Number} />,
+                    !row.IsCurrent && (
+                      <RollBackService
+                        service={service}
+                        revision={row.Number}
+                        image={getImage(row)}
+                        wasAborted={wasAborted(row)}
+                      />
+                    ),
                 },
               ]}
             />

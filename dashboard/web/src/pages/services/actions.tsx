@@ -78,14 +78,20 @@ function RestartDialog({ service }: Props) {
       <p>
         {service.Mode.endsWith("job")
           ? "The job runs again."
-          : "All tasks are replaced, by the service's settings for updates and rollouts."}
+          : "All tasks are replaced. With a rollout strategy, this starts a rollout, which waits at its gates."}
       </p>
       <RolloutWarning service={service} />
     </ActionDialog>
   );
 }
 
-export function RollBackService({ service, revision }: Props & { revision: number }) {
+interface RollbackProps extends Props {
+  revision: number;
+  image: string;
+  wasAborted: boolean;
+}
+
+export function RollBackService({ service, revision, image, wasAborted }: RollbackProps) {
   return (
     <ActionButton label="Roll back">
       <ActionDialog
@@ -96,7 +102,11 @@ export function RollBackService({ service, revision }: Props & { revision: numbe
         run={() => post(path`/services/${service.ID}/revisions/${revision}`)}
         done={`Rolling ${service.Name} back`}
       >
-        <p>The tasks get that revision's spec. The number of replicas and the labels stay.</p>
+        <p>
+          All tasks get that revision's spec, with <code>{image}</code>, without a canary. The
+          number of replicas and the labels stay.
+        </p>
+        {wasAborted && <Notice tone="warning">The rollout of this revision was aborted.</Notice>}
         <RolloutWarning service={service} />
       </ActionDialog>
     </ActionButton>

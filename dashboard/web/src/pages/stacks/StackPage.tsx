@@ -54,16 +54,21 @@ function Stack({ stack, tab }: { stack: StackSummary; tab: string }) {
         title={Name}
         parents={[["Stacks", "/stacks"]]}
         badge={Revision && <Badge state={Revision.State} />}
-        subtitle={`${formatCount(stack.Services, "service")} · ${formatCount(RunningTasks, "task")} running, ${DesiredTasks} wanted`}
+        subtitle={`${formatCount(stack.Services, "service")} · ${RunningTasks} of ${formatCount(DesiredTasks, "task")} running`}
       >
-        {mayUndo && <RollBackStack stack={Name} />}
+        {mayUndo && <RollBackStack stack={Name} deploy={Revision?.Number} />}
       </PageHeader>
       <Tabs
         base={base}
         current={tab}
         tabs={[
           { name: "", label: "Services", content: services },
-          { name: "tasks", label: "Tasks", content: <TaskList filters={{ stack: Name }} /> },
+          {
+            name: "tasks",
+            label: "Tasks",
+            isHidden: !may("list task", Name),
+            content: <TaskList filters={{ stack: Name }} />,
+          },
           { name: "logs", label: "Logs", content: logs, isHidden: !may("logs stack", Name) },
           { name: "revisions", label: "Revisions", content: <StackRevisions stack={Name} /> },
         ]}

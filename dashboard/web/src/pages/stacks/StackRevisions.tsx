@@ -1,4 +1,4 @@
-import { post } from "~/api/http";
+import { get, post } from "~/api/http";
 import type { StackHistoryEntry } from "~/api/types";
 import { sh } from "~/core/shell";
 import { path } from "~/core/url";
@@ -75,8 +75,22 @@ export function StackRevisions({ stack }: { stack: string }) {
   );
 }
 
-/** Without a revision, the button undoes the deploy in progress. */
-export function RollBackStack({ stack, revision }: { stack: string; revision?: number }) {
+interface RollbackProps {
+  stack: string;
+  /** The revision to return to. */
+  revision?: number;
+  /** Otherwise, the revision whose deploy is undone. */
+  deploy?: number;
+}
+
+export function RollBackStack({ stack, revision, deploy }: RollbackProps) {
+  async function run() {
+    if (deploy) {
+      const [newest] = await get<StackHistoryEntry[]>(path`/stacks/${stack}/revisions`);
+      if (newest?.Number !== deploy || newest.EndedAt) throw new Error("that deploy has ended");
+    }
+    return post(path`/stacks/${stack}/rollback`, { Revision: revision });
+  }
   return (
     <ActionButton label={revision ? "Roll back" : "Undo the deploy"}>
       <ActionDialog
@@ -86,7 +100,7 @@ export function RollBackStack({ stack, revision }: { stack: string; revision?: n
         command={sh`skep stack rollback ${stack}` + (revision ? ` --to ${revision}` : "")}
         confirm="Roll back"
         isDangerous
-        run={() => post(path`/stacks/${stack}/rollback`, { Revision: revision })}
+        run={run}
         done={`Rolling ${stack} back`}
       >
         <p>

@@ -54,6 +54,7 @@ export function TerminalView({ task }: { task: TaskSummary }) {
     <form class="row" onSubmit={run}>
       <input
         aria-label="Command"
+        size={12}
         required
         autocapitalize="off"
         spellcheck={false}
