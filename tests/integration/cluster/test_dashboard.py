@@ -194,6 +194,7 @@ def test_used_address_logs_nobody_in(browser: Browser, one_time_address: str) ->
 def test_canary_is_watched_promoted_once_and_aborted(page: Page, manager: Host) -> None:
     page.goto("./")
     shell.run(manager, example("dashboard.md", "canary"))
+    expect(card(page, "What is changing")).to_contain_text("rollout paused")
     link(card(page, "What is changing"), "web").click()
     step = page.locator("[aria-current=step]")
     expect(step).to_have_text("25%Waits to be promoted")
