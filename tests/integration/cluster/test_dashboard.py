@@ -127,8 +127,8 @@ def browser(manager: Host) -> Iterator[Browser]:
 
 @pytest.fixture(scope="module")
 def one_time_address(manager: Host) -> Iterator[str]:
-    command = f"exec {example('dashboard.md', 'open').strip()} --no-open 2> dashboard.log"
-    with shell.start(manager, command) as process:
+    command = example("dashboard.md", "open").strip()
+    with shell.start(manager, f"exec {command} --no-open 2> dashboard.log") as process:
         yield process.stdout.readline().strip()
         process.terminate()
 
