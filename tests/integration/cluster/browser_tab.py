@@ -62,7 +62,7 @@ def rows(scope: Page | Locator, text: str) -> Locator:
 def confirm(page: Page, label: str, command: str) -> None:
     """Check the command in the open dialog, and confirm the action."""
     dialog = page.get_by_role("dialog")
-    expect(dialog.locator("code")).to_contain_text(command)
+    expect(dialog.locator(".command")).to_contain_text(command)
     button(dialog, label).click()
     expect(dialog).to_be_hidden()
 
