@@ -91,14 +91,26 @@ PAGES = {
 
 
 @pytest.fixture(scope="module")
-def swarm() -> Iterator[Cluster]:
-    with hosts_on_a_lan(3) as hosts:
-        access.add_tls_ports(hosts)
-        hosts[1].flags = (*hosts[1].flags, "--dashboard")
-        create_swarm(hosts, managers=2, heartbeat="5s")
-        load_busybox(hosts)
-        load_web(hosts, {"1": {}, "2": {}})
+def machines() -> Iterator[Cluster]:
+    with hosts_on_a_lan(4) as hosts:
         yield hosts
+
+
+@pytest.fixture(scope="module")
+def laptop(machines: Cluster) -> Host:
+    """Provide a host without containers: Chromium drops requests when an interface appears."""
+    return machines[3]
+
+
+@pytest.fixture(scope="module")
+def swarm(machines: Cluster) -> Cluster:
+    hosts = machines[:3]
+    access.add_tls_ports(hosts)
+    hosts[1].flags = (*hosts[1].flags, "--dashboard")
+    create_swarm(hosts, managers=2, heartbeat="5s")
+    load_busybox(hosts)
+    load_web(hosts, {"1": {}, "2": {}})
+    return hosts
 
 
 @pytest.fixture(scope="module")
@@ -120,15 +132,17 @@ def deploy_stack(host: Host, flow: str) -> None:
 
 
 @pytest.fixture(scope="module")
-def browser(manager: Host) -> Iterator[Browser]:
-    with launch_chromium(host_netns(manager)) as chromium:
+def browser(manager: Host, laptop: Host) -> Iterator[Browser]:
+    with launch_chromium(host_netns(laptop)) as chromium:
         yield chromium
 
 
 @pytest.fixture(scope="module")
-def one_time_address(manager: Host) -> Iterator[str]:
+def one_time_address(manager: Host, laptop: Host) -> Iterator[str]:
     command = example("dashboard.md", "open").strip()
-    with shell.start(manager, f"exec {command} --no-open 2> dashboard.log") as process:
+    with shell.start(
+        laptop, f"exec {command} -H {manager.url} --no-open 2> dashboard.log"
+    ) as process:
         yield process.stdout.readline().strip()
         process.terminate()
 
@@ -416,16 +430,26 @@ def test_viewer_is_offered_no_action_and_is_refused(log_in, manager: Host) -> No
     assert find_layout_faults(page, "login") == []
 
 
-def test_other_site_can_neither_act_nor_open_a_terminal(page: Page, manager: Host) -> None:
+@pytest.fixture
+def other_site(laptop: Host) -> Iterator[str]:
+    with shell.start(laptop, "exec busybox httpd -f -p 127.0.0.1:8099") as server:
+        try:
+            shell.run(laptop, "curl -s --noproxy '*' --retry 60 --retry-connrefused 127.0.0.1:8099")
+            yield "http://127.0.0.1:8099/"
+        finally:
+            server.kill()
+
+
+def test_other_site_can_neither_act_nor_open_a_terminal(
+    page: Page, manager: Host, other_site: str
+) -> None:
     """A service on another port of the same host is the worst case: it gets the cookie."""
     page.goto("./")
-    server = ("--network=host", "busybox", "httpd", "-f", "-p", "127.0.0.1:8099")
-    manager.docker("run", "-d", "--name=site", *server)
-    shell.run(manager, "curl -s --noproxy '*' --retry 60 --retry-connrefused 127.0.0.1:8099")
+    manager.docker("run", "-d", "--name=idle", "--network=none", "busybox", "sleep", "1d")
     spec = {"Cmd": ["true"], "Tty": True, "AttachStdout": True}
-    exec_id = access.call_as_root(manager, "POST", "/containers/site/exec", spec)["Id"]
+    exec_id = access.call_as_root(manager, "POST", "/containers/idle/exec", spec)["Id"]
     site = page.context.new_page()
-    site.goto("http://127.0.0.1:8099/")
+    site.goto(other_site)
 
     outcome = site.evaluate(
         """async ([api, exec]) => {
