@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Final, TypeVar
@@ -16,7 +17,14 @@ from msgspec import Struct, field
 
 from api.errors import InvalidArgument
 from api.http.bodies import build_json_decoder
-from api.plugins.discovery import PluginDirectories, PluginError, PluginTLSConfig, find_plugin
+from api.plugins.discovery import (
+    ManagedAddress,
+    NoSuchPlugin,
+    PluginDirectories,
+    PluginError,
+    PluginTLSConfig,
+    find_plugin,
+)
 from api.trust import allow_partial_chain
 from process.printable import sanitize_line
 from process.streams import read_within_limit
@@ -27,6 +35,14 @@ _MEDIA_TYPE: Final = "application/vnd.docker.plugins.v1.2+json"
 _TIMEOUT_S: Final = 30.0
 _MAX_CONCURRENT_CALLS: Final = 16
 _MAX_RESPONSE_BYTES: Final = 1 << 20
+
+
+class CallRefused(PluginError):
+    """The plugin has answered with `Err`."""
+
+
+class NoSuchMethod(PluginError):
+    """The plugin has answered with status 404 and no `Err`."""
 
 
 class _Manifest(Struct, frozen=True):
@@ -50,6 +66,7 @@ class _Endpoint:
     url: str
     socket_path: str = ""
     ssl_context: ssl.SSLContext | None = None
+    capabilities: tuple[str, ...] | None = None  # None: the handshake returns them
 
 
 class PluginClient:
@@ -65,7 +82,9 @@ class PluginClient:
         directories: PluginDirectories,
         timeout_s: float = _TIMEOUT_S,
         max_concurrent_calls: int = _MAX_CONCURRENT_CALLS,
+        max_response_bytes: int = _MAX_RESPONSE_BYTES,
     ) -> None:
+        self._max_response_bytes = max_response_bytes
         self._name = name
         self._capability = capability
         self._directories = directories
@@ -74,36 +93,69 @@ class PluginClient:
         self._activation_lock = asyncio.Lock()
         self._call_slots = asyncio.Semaphore(max_concurrent_calls)
 
-    async def call(self, method: str, request: Struct, decode: Callable[[bytes], T]) -> T:
+    async def call(
+        self, method: str, request: object, decode: Callable[[bytes], T], timeout_s: float = 0
+    ) -> T:
         """Call a method, such as `SecretProvider.GetSecret`, and decode its response.
 
         Errors:  PluginError. It quotes the response's `Err` only: the rest may be a secret.
         """
-        try:
-            async with asyncio.timeout(self._timeout_s), self._call_slots:
-                body = await _post(await self._activate(), method, msgspec.json.encode(request))
+        timeout_s = timeout_s or self._timeout_s
+        with self._translate_errors(timeout_s):
+            async with (
+                asyncio.timeout(timeout_s),
+                self._call_slots,
+                _post(await self._activate(), method, msgspec.json.encode(request)) as response,
+            ):
+                body = await _read_body(response, method, self._max_response_bytes)
             return _decode(method, body, decode)
+
+    async def stream(self, method: str, request: object) -> AsyncGenerator[bytes]:
+        """Yield a response in chunks; only its headers have a time-out. Errors: PluginError."""
+        with self._translate_errors(self._timeout_s):
+            async with AsyncExitStack() as stack:
+                async with asyncio.timeout(self._timeout_s):
+                    post = _post(await self._activate(), method, msgspec.json.encode(request))
+                    response = await stack.enter_async_context(post)
+                    if response.status != HTTPStatus.OK:
+                        await _read_body(response, method)
+                async for chunk in response.content.iter_any():
+                    yield chunk
+
+    async def activate(self, timeout_s: float) -> str:
+        """Find and activate the plugin; return its unix socket, or "". Errors: PluginError."""
+        with self._translate_errors(timeout_s):
+            async with asyncio.timeout(timeout_s):
+                return (await self._activate()).socket_path
+
+    @contextmanager
+    def _translate_errors(self, timeout_s: float) -> Iterator[None]:
+        try:
+            yield
         except PluginError:
             self._endpoint = None
             raise
         except (aiohttp.ClientError, OSError, ValueError) as error:
             self._endpoint = None
-            raise PluginError(f"cannot reach the plugin: {self._describe(error)}") from None
+            raise PluginError(f"cannot reach the plugin: {_describe(error, timeout_s)}") from None
 
     async def _activate(self) -> _Endpoint:
         async with self._activation_lock:
             if self._endpoint is None:
                 endpoint = await asyncio.to_thread(self._find_endpoint)
-                body = await _post(endpoint, "Plugin.Activate", b"")
-                manifest = _decode("Plugin.Activate", body, _decode_manifest)
-                if self._capability not in manifest.Implements:
-                    raise PluginError(f"the plugin does not implement {self._capability}")
+                capabilities = endpoint.capabilities
+                if capabilities is None:
+                    capabilities = await _shake_hands(endpoint)
+                if self._capability.lower() not in map(str.lower, capabilities):
+                    raise NoSuchPlugin(f"the plugin does not implement {self._capability}")
                 self._endpoint = endpoint
             return self._endpoint
 
     def _find_endpoint(self) -> _Endpoint:
         spec = find_plugin(self._name, self._directories)
         scheme, _, address = spec.Addr.partition("://")
+        if isinstance(spec, ManagedAddress):
+            return _Endpoint("http://plugin", address, capabilities=spec.capabilities)
         if scheme == "unix":
             return _Endpoint("http://plugin", socket_path=address)
         if scheme != "https":
@@ -111,17 +163,18 @@ class PluginClient:
         context = _create_ssl_context(spec.TLSConfig or PluginTLSConfig())
         return _Endpoint(spec.Addr.rstrip("/"), ssl_context=context)
 
-    def _describe(self, error: Exception) -> str:
-        """Describe an error without its own text, which may quote the address or the response."""
-        if isinstance(error, TimeoutError):
-            return f"no response within {self._timeout_s:g} s"
-        if isinstance(error, ssl.SSLError | aiohttp.ClientSSLError):
-            return "the TLS handshake failed"
-        if isinstance(error, aiohttp.ServerDisconnectedError):
-            return "it closed the connection"
-        if isinstance(error, OSError) and error.errno and error.errno > 0:
-            return os.strerror(error.errno).lower()
-        return f"invalid address or response ({type(error).__name__})"
+
+def _describe(error: Exception, timeout_s: float) -> str:
+    """Describe an error without its own text, which may quote the address or the response."""
+    if isinstance(error, TimeoutError):
+        return f"no response within {timeout_s:g} s"
+    if isinstance(error, ssl.SSLError | aiohttp.ClientSSLError):
+        return "the TLS handshake failed"
+    if isinstance(error, aiohttp.ServerDisconnectedError):
+        return "it closed the connection"
+    if isinstance(error, OSError) and error.errno and error.errno > 0:
+        return os.strerror(error.errno).lower()
+    return f"invalid address or response ({type(error).__name__})"
 
 
 def _create_ssl_context(config: PluginTLSConfig) -> ssl.SSLContext:
@@ -138,8 +191,22 @@ def _create_ssl_context(config: PluginTLSConfig) -> ssl.SSLContext:
     return context
 
 
-async def _post(endpoint: _Endpoint, method: str, request: bytes) -> bytes:
-    """Send a request on a new connection, and return the body of a successful response."""
+async def _shake_hands(endpoint: _Endpoint) -> tuple[str, ...]:
+    """Return a legacy plugin's capabilities."""
+    method = "Plugin.Activate"
+    try:
+        async with _post(endpoint, method, b"") as response:
+            body = await _read_body(response, method)
+    except (CallRefused, NoSuchMethod) as error:  # not an answer to the caller's method
+        raise PluginError(error.message) from None
+    return tuple(_decode(method, body, _decode_manifest).Implements)
+
+
+@asynccontextmanager
+async def _post(
+    endpoint: _Endpoint, method: str, request: bytes
+) -> AsyncIterator[aiohttp.ClientResponse]:
+    """Send a request on a new connection. The caller sets the time-out."""
     connector = (
         aiohttp.UnixConnector(endpoint.socket_path)
         if endpoint.socket_path
@@ -147,16 +214,26 @@ async def _post(endpoint: _Endpoint, method: str, request: bytes) -> bytes:
     )
     headers = {"Accept": _MEDIA_TYPE, "Content-Type": _MEDIA_TYPE}
     async with (
-        aiohttp.ClientSession(connector=connector, headers=headers) as session,
+        aiohttp.ClientSession(
+            connector=connector, headers=headers, timeout=aiohttp.ClientTimeout()
+        ) as session,
         session.post(f"{endpoint.url}/{method}", data=request, allow_redirects=False) as response,
     ):
-        body = await read_within_limit(response.content.iter_any(), _MAX_RESPONSE_BYTES)
+        yield response
+
+
+async def _read_body(
+    response: aiohttp.ClientResponse, method: str, max_bytes: int = _MAX_RESPONSE_BYTES
+) -> bytes:
+    """Return the body of a successful response."""
+    body = await read_within_limit(response.content.iter_any(), max_bytes)
     if body is None:
-        raise PluginError(f"the response is larger than {_MAX_RESPONSE_BYTES} bytes")
+        raise PluginError(f"the response is larger than {max_bytes} bytes")
     if reason := _read_error(body):
-        raise PluginError(reason)
+        raise CallRefused(reason)
     if response.status != HTTPStatus.OK:
-        raise PluginError(f"the plugin answered {method} with status {response.status}")
+        error_type = NoSuchMethod if response.status == HTTPStatus.NOT_FOUND else PluginError
+        raise error_type(f"the plugin answered {method} with status {response.status}")
     return body
 
 
@@ -172,5 +249,5 @@ def _read_error(body: bytes) -> str:
 def _decode(method: str, body: bytes, decode: Callable[[bytes], T]) -> T:
     try:
         return decode(body)
-    except InvalidArgument:
+    except (InvalidArgument, msgspec.MsgspecError):
         raise PluginError(f"the response to {method} is not the protocol's JSON") from None

@@ -1,8 +1,12 @@
-"""The names of plugins. Each is part of a file's name."""
+"""The names of plugins."""
 
 from __future__ import annotations
 
 import re
 from typing import Final
 
+# The name of a legacy plugin, which is part of a file's name.
 PLUGIN_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
+
+# The daemon sets this variable, so that it and its manager process find the same plugins.
+EXEC_ROOT_VARIABLE: Final = "SKEP_EXEC_ROOT"

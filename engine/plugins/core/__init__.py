@@ -1,0 +1,1 @@
+"""Decisions about managed plugins, without I/O."""

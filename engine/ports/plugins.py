@@ -1,0 +1,101 @@
+"""Docker plugins, as the drivers of volumes, networks and logs use them."""
+
+from __future__ import annotations
+
+import builtins
+from collections.abc import AsyncGenerator, Callable
+from pathlib import Path
+from typing import Final, Protocol, TypeVar
+
+from api.errors import Internal, NotFound, Unavailable
+
+T = TypeVar("T")
+
+CALL_TIMEOUT_S: Final = 30.0
+
+
+class PluginNotFound(NotFound):
+    """No enabled plugin has this name and capability. It may exist again later."""
+
+    def __init__(self, name: str, reason: str = "") -> None:
+        super().__init__(f'plugin "{name}" not found' + (f": {reason}" if reason else ""))
+
+
+class PluginUnavailable(Unavailable):
+    """A plugin is away, hangs or has answered nonsense. The call may have had its effect."""
+
+    def __init__(self, name: str, method: str, reason: str) -> None:
+        super().__init__(f"plugin {name}: {method}: {reason}")
+        self.reason = reason
+
+
+class PluginRefused(Internal):
+    """A plugin has answered with an error, which is `reason`."""
+
+    def __init__(self, name: str, method: str, reason: str) -> None:
+        super().__init__(f"plugin {name}: {method}: {reason}")
+        self.reason = reason
+
+
+class PluginMethodMissing(PluginRefused):
+    """A plugin has answered with a bare 404, as it may for an optional method."""
+
+
+class Plugin(Protocol):
+    """One plugin. The object stays valid when the plugin restarts."""
+
+    @property
+    def name(self) -> str:
+        """The name to store; that of a managed plugin has a tag."""
+
+    @property
+    def socket_path(self) -> str:
+        """The plugin's unix socket on the host; "" if it listens on TCP."""
+
+    async def call(
+        self,
+        method: str,
+        request: object,
+        decode: Callable[[bytes], T],
+        *,
+        timeout_s: float = CALL_TIMEOUT_S,
+    ) -> T:
+        """Call a method, such as `VolumeDriver.Mount`; `decode` is from `build_json_decoder`.
+
+        Errors:  PluginRefused, PluginUnavailable.
+        """
+
+    def stream(self, method: str, request: object) -> AsyncGenerator[bytes]:
+        """Yield the response of a method in chunks. Only its headers have a time-out.
+
+        Errors:  PluginRefused, PluginUnavailable.
+        """
+
+    def host_path(self, path_in_plugin: str) -> Path:
+        """Translate a path of the plugin, which need not exist. Reads symlinks, so it may block.
+
+        The result for a managed plugin is in its propagated mount or its root filesystem.
+        Errors:  PluginUnavailable if the path is invalid.
+        """
+
+
+class Plugins(Protocol):
+    """The plugins of this node. Capabilities, such as `VolumeDriver`, match in any case."""
+
+    async def get(self, name: str, capability: str) -> Plugin:
+        """Return the managed plugin of this name (`:latest` is implied), or else the legacy one.
+
+        Errors:  PluginNotFound; PluginUnavailable if a legacy plugin's first handshake fails.
+        """
+
+    async def list(self, capability: str) -> builtins.list[Plugin]:
+        """Return the plugins with a capability, except legacy ones that have never answered."""
+
+    def acquire(self, name: str, user: str) -> None:
+        """Record that `user`, such as "volume data", needs a plugin, which may be away.
+
+        Only force then disables or removes the plugin. Repeat the call after a daemon restart.
+        """
+
+    def release(self, name: str, user: str) -> None:
+        """Undo any number of `acquire` calls with the same arguments."""
