@@ -63,6 +63,7 @@ from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv
 from engine.overlay.gateway import adopt_gateway, detach_gateway
 from engine.overlay.state import OverlayState
+from engine.plugins.catalog import PluginCatalog
 from engine.ports.cluster import ClusterProvider, NoCluster
 from engine.ports.gateway import NodeGateway
 from engine.ports.host import HostInfo
@@ -75,7 +76,9 @@ from engine.trust.enforcer import TrustEnforcer
 from engine.usages import count_objects, create_usage_providers
 from engine.volumes.env import VolumesEnv
 from engine.volumes.restore import restore as restore_volumes
+from engine.volumes.restore import shut_down as shut_down_volumes
 from engine.volumes.store import VolumeStore
+from process import linux
 from process.clock import Clock, SystemClock
 from process.lazy_imports import lazy_imports
 from process.version import installed_version
@@ -85,6 +88,7 @@ from registry.lazy import LazyRegistry
 with lazy_imports():
     from engine.gateway import gateway
     from engine.gateway.haproxy import proxy
+    from engine.rootless import host_ports, processes
     from engine.routes import (
         build,
         buildkit,
@@ -130,6 +134,7 @@ class Engine:
     system: SystemEnv
     records: Records
     resources: AsyncExitStack
+    plugins: PluginCatalog
 
     def install(self, app: Api) -> None:
         """Serve the engine's routes on the application."""
@@ -165,6 +170,7 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
         resources.push_async_callback(env.trust.close)
         await restore_builds(engine.build)
         await restore_volumes(env.volumes)
+        resources.push_async_callback(shut_down_volumes, env.volumes)
         resources.push_async_callback(shut_down_networks, env.networks)
         resources.push_async_callback(shut_down_containers, env)
         await restore_containers(env)
@@ -193,12 +199,13 @@ async def _create_engine(
     events = EventBus(clock)
     host = LinuxHost(settings)
     store = ContainerStore(records)
+    plugins = PluginCatalog(current.exec_root)
     networks = _create_networks_env(settings, resources, records, events)
     overlay = _create_overlay_env(settings, resources, networks)
     images = _create_images_env(
         settings, resources, records, events, clock, store, await host.info()
     )
-    volumes = _create_volumes_env(settings, resources, records, events, clock)
+    volumes = _create_volumes_env(settings, resources, records, events, clock, plugins)
     containers_env = _create_containers_env(resources, records, store, images, volumes, networks)
     images.store.has_policy = lambda: containers_env.scopes.get_index() is not None
     build_env = create_build_env(containers_env, resources, records)
@@ -212,9 +219,8 @@ async def _create_engine(
         usages=create_usage_providers(containers_env, build_env),
         cluster=cluster,
     )
-    return Engine(
-        containers_env, overlay, build_env, LazyBuildServer(build_env), system, records, resources
-    )
+    server = LazyBuildServer(build_env)
+    return Engine(containers_env, overlay, build_env, server, system, records, resources, plugins)
 
 
 def _create_images_env(
@@ -256,12 +262,13 @@ def _create_volumes_env(
     records: Records,
     events: EventBus,
     clock: Clock,
+    plugins: PluginCatalog,
 ) -> VolumesEnv:
     current = settings.current
     disk = LocalVolumeDisk(current.data_root / "volumes", container_root_ids(current))
     resources.push_async_callback(disk.close)
     pins = BindMountPinner(current.exec_root / "mounts", current.data_root)
-    return VolumesEnv(VolumeStore(records), disk, events, clock, pins)
+    return VolumesEnv(VolumeStore(records), disk, events, clock, pins, plugins)
 
 
 def _create_networks_env(
@@ -277,7 +284,9 @@ def _create_networks_env(
     table = current.firewall_table
     firewall = Nftables(table, families) if families else NoFirewall(table)
     resources.callback(firewall.close)
-    reservations = BoundPorts()
+    reservations = (
+        host_ports.RootlessPorts(current.host_sockets_fd) if current.is_rootless else BoundPorts()
+    )
     resources.callback(reservations.close)
     name_servers = DnsServers()
     resources.callback(name_servers.close_all)
@@ -369,7 +378,7 @@ def _create_containers_env(
         logs=logs,
         log_rotator=rotator,
         log_delivery=delivery,
-        processes=HostProcesses(),
+        processes=HostProcesses() if linux.HAS_CGROUPS else processes.NamespaceProcesses(),
         stats=KernelStatsFiles(),
         archiver=ChrootArchiver(rootfs),
         trust=TrustEnforcer(images, records),

@@ -38,6 +38,8 @@ from engine.images.pull import pull
 from engine.images.refresh import refresh_tag
 from engine.overlay.state import OverlayState
 from engine.volumes.add_labels import add_labels
+from engine.volumes.inspect import has_volume
+from engine.volumes.unmount import has_plugin_mounts
 from registry.credentials import parse_credentials
 
 log = structlog.get_logger(__name__)
@@ -91,9 +93,9 @@ class EngineExecutor:
             credentials = parse_credentials(auth)
             await self._env.trust.check(reference, image, credentials, owner=images.event_owner)
 
-    def has_volume(self, name: str) -> bool:
-        """Return whether the node has this volume."""
-        return self._env.volumes.store.find(name) is not None
+    async def has_volume(self, name: str) -> bool:
+        """Return whether the node, or one of its plugins, has this volume."""
+        return await has_volume(self._env.volumes, name)
 
     async def label_volume(self, name: str, labels: Mapping[str, str]) -> None:
         """Add labels to an existing volume."""
@@ -114,6 +116,11 @@ class EngineExecutor:
         secret_env: Mapping[str, str] | None = None,
     ) -> str:
         """Create the container."""
+        if self._env.settings.current.is_rootless:
+            from agent.rootless.task_ports import check_ingress_ports  # noqa: PLC0415 - usually off
+
+            reservations = self._env.networks.reservations
+            check_ingress_ports(container.ports, reservations, self._overlay.published_ports)
         file_mounts = {file.target: HiddenFile(file.source, file.link) for file in files}
         request = await _with_host_addresses(container.request)
         async with self._start_semaphore:
@@ -213,6 +220,11 @@ class EngineExecutor:
     async def wait_exit(self, container_id: str) -> ExitStatus:
         """Wait until the container exits, and return its status."""
         response = await wait(self._env, container_id)()
+        # The task's successor on another node may need the disk that a plugin still has attached.
+        if has_plugin_mounts(self._env.volumes, container_id) and (
+            teardown := self._env.live.get_or_create(container_id).teardown
+        ):
+            await asyncio.wait([teardown])
         if isinstance(response.Error, msgspec.Struct):
             return ExitStatus(response.StatusCode, response.Error.Message)
         record = self._env.store.find(container_id)

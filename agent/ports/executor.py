@@ -40,8 +40,8 @@ class Executor(Protocol):
         """Pull the image if the stack `owner` lacks it; `auth` has the form of X-Registry-Auth."""
         ...
 
-    def has_volume(self, name: str) -> bool:
-        """Return whether the node has this volume."""
+    async def has_volume(self, name: str) -> bool:
+        """Return whether the node, or one of its plugins, has this volume."""
         ...
 
     async def label_volume(self, name: str, labels: Mapping[str, str]) -> None:

@@ -19,11 +19,13 @@ class ClaimedVolumeMissing(NotFound):
         )
 
 
-def check_claimed_volumes(executor: Executor, task: AssignedTask, container: TaskContainer) -> None:
+async def check_claimed_volumes(
+    executor: Executor, task: AssignedTask, container: TaskContainer
+) -> None:
     """Check that the volumes that the task's slot has used exist. Errors: ClaimedVolumeMissing."""
     for volume in _list_volumes(task, container):
         is_claimed = volume in task.ServiceLabels[CLAIMED_VOLUMES_LABEL].split(",")
-        if is_claimed and not executor.has_volume(volume):
+        if is_claimed and not await executor.has_volume(volume):
             raise ClaimedVolumeMissing(volume, _get_claim_name(task))
 
 

@@ -104,7 +104,7 @@ class TaskController:
         await self._env.executor.ensure_image(
             container.request.Image, self._task.RegistryAuth, container.owner, container.confinement
         )
-        check_claimed_volumes(self._env.executor, self._task, container)
+        await check_claimed_volumes(self._env.executor, self._task, container)
         # After the pull, so that credentials do not age during it.
         token_mounts = await self._env.credentials.prepare_token(self._task)
         files = await self._env.build_files(self._task)

@@ -22,7 +22,8 @@ MAPS_WITH_CREDENTIALS: Final = ("Labels", "Options")
 # The path of a webhook's address is often its only credential.
 _WEBHOOK_LABELS: Final = frozenset({"skep.rollout.notify", "skep.rollout.webhook"})
 _CREDENTIAL_KEY: Final = re.compile(
-    r"(?:password|passwd|secret|token|credentials?|(?:api|access|secret)[-_.]?key)\Z", re.IGNORECASE
+    r"(?:password|passwd|[-_]pass|secret|token|credentials?|(?:api|access|secret)[-_.]?key)\Z",
+    re.IGNORECASE,
 )
 _CREDENTIAL_VALUE: Final = re.compile(
     r"://[^/@\s]{1,1024}@|\b(?:pass|password|secret|token)=", re.IGNORECASE

@@ -66,9 +66,11 @@ def list_stored_volume_requirements(
     volume: VolumeRecord, scope: AccessScope | None
 ) -> list[Requirement]:
     """Return the requirements of an existing volume: none for a listed disk or file share."""
-    if scope and volume.name in scope.Volumes and not is_bind_volume(volume.options):
+    is_bind = volume.is_local and is_bind_volume(volume.options)
+    if scope and volume.name in scope.Volumes and not is_bind:
         return []
-    return list_volume_requirements("", volume.options, scope, f"the volume {volume.name}")
+    field = f"the volume {volume.name}"
+    return list_volume_requirements(volume.driver, volume.options, scope, field)
 
 
 def list_attachment_requirements(

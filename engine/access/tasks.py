@@ -25,6 +25,7 @@ from engine.containers.record import ContainerRecord
 from engine.core.owners import STACK_LABELS
 from engine.core.runtime.mount_parser import clean_path
 from engine.core.runtime.mount_record import MountRecord
+from engine.core.volume import is_plugin
 from engine.images.access.views import restrict_to_task
 from engine.images.env import ImagesEnv
 
@@ -81,12 +82,18 @@ class TaskAdmission:
 
     def _check_volume(self, record: ContainerRecord, mount: MountRecord) -> None:
         volume = self.env.volumes.store.find(mount.volume)
-        if volume is None:
+        # Managers let only administrators name a plugin. The task adopts a tentative volume.
+        if volume is None or (volume.is_tentative and is_plugin(mount.driver)):
             return
         check_reference(self.scopes, record.stack, "volume", volume.name, volume.stack)
         scope = self.scopes.by_stack.get(record.stack)
-        is_unchecked = volume.options != mount.volume_options
-        if is_unchecked and list_stored_volume_requirements(volume, scope):
+        requirements = list_stored_volume_requirements(volume, scope)
+        if requirements and not volume.is_local and not is_plugin(mount.driver):
+            raise PermissionDenied(
+                f"the volume {volume.name} belongs to the plugin {volume.driver}: an administrator "
+                "must list it in the scope's 'volumes', or name the driver in the service's mount"
+            )
+        if requirements and volume.is_local and volume.options != mount.volume_options:
             raise PermissionDenied(
                 f"the volume {volume.name} has options that need the entitlement 'host-paths': "
                 "repeat them in the service's mount, so that the managers can check them"

@@ -5,17 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from api.access.fields.mounts import list_volume_requirements
 from api.access.fields.references import check_unlisted
 from api.access.fields.rules import apply_rules
 from api.access.operation import Action
-from api.access.redaction import hide_credentials
+from api.access.redaction import HIDDEN, hide_credentials
 from api.access.rights import MissingRight, Rights
 from api.types.volumes import Volume, VolumeCreateRequest
 from engine.access.core.fields import VOLUME_RULES
 from engine.access.names import choose_new_owner, is_visible
+from engine.core.volume import is_plugin
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
 
@@ -56,6 +58,14 @@ class VolumeGuard:
             record = self.env.store.find(volume.Name)
             if record and is_visible(self.rights, verb, "volume", record.name, record.stack):
                 is_revealed = self.rights.allows("reveal", "volume", record.stack)
-                options = record.options if is_revealed else hide_credentials(record.options)
-                selected.append(replace(volume, Options=options or None))
+                selected.append(volume if is_revealed else _hide_credentials(volume))
         return selected
+
+
+def _hide_credentials(volume: Volume) -> Volume:
+    """Hide credentials. Only a plugin knows which of its options and statuses have any."""
+    options = volume.Options or {}
+    hidden = (
+        dict.fromkeys(options, HIDDEN) if is_plugin(volume.Driver) else hide_credentials(options)
+    )
+    return replace(volume, Options=hidden or None, Status=UNSET)

@@ -108,8 +108,16 @@ class LocalVolumeDisk:
 
         Errors:  Internal.
         """
+        target = self.mountpoint(name)
         with _translate_errors(f"copy {destination} to volume {name}"):
-            await finish_in_thread(self._copy_up, name, subpath, root, destination, is_exclusive)
+            await finish_in_thread(self._copy_up, target, subpath, root, destination, is_exclusive)
+
+    async def copy_into(self, target: Path, subpath: str, root: Path, destination: str) -> None:
+        """Do `copy_up` for a directory that a plugin has mounted. Errors: Internal."""
+        with _translate_errors(f"copy {destination}"):
+            await finish_in_thread(
+                self._copy_up, target, subpath, root, destination, is_exclusive=False
+            )
 
     async def usage(self, name: str) -> int:
         """Return the size of a volume's files; hard links count once."""
@@ -155,10 +163,10 @@ class LocalVolumeDisk:
         return trash_path
 
     def _copy_up(
-        self, name: str, subpath: str, root: Path, destination: str, is_exclusive: bool
+        self, target: Path, subpath: str, root: Path, destination: str, is_exclusive: bool
     ) -> None:
         with contextlib.ExitStack() as stack:
-            target_fd = stack.enter_context(_open_directory(self.mountpoint(name), None))
+            target_fd = stack.enter_context(_open_directory(target, None))
             root_fd = stack.enter_context(_open_directory(root, None))
             try:
                 if subpath:
@@ -169,7 +177,7 @@ class LocalVolumeDisk:
             if os.listdir(target_fd):
                 return
             if is_exclusive and os.listdir(source_fd):
-                self._copy_staged(source_fd, self.mountpoint(name))
+                self._copy_staged(source_fd, target)
             else:
                 _copy(source_fd, target_fd)
 

@@ -183,7 +183,9 @@ async def _create_volume(
         labels=labels or None,
         owner=record.stack,
     )
-    if is_new and volume.owner == record.stack:  # another scope may have been faster
+    # A plugin's named volume may have existed before, or be in use on another node by now.
+    is_private = volume.is_local or mount.anonymous
+    if is_new and is_private and volume.owner == record.stack:  # another scope may have been faster
         rollback.push_async_callback(_roll_back_volume, env, mount.volume)
     acquire(env.volumes, mount.volume, record.id)
     rollback.callback(release, env.volumes, mount.volume, record.id)

@@ -8,6 +8,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.runtime.mount_record import MountRecord
 from engine.volumes.copy_up import copy_up
+from engine.volumes.env import mountpoint
 from engine.volumes.mount import mount as mount_volume
 
 # Subpaths and images are mounted at numbered, per-container mount points on the host ("pins").
@@ -61,7 +62,7 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
             case "bind":
                 sources[mount.destination] = mount.source
             case "volume":
-                base = env.volumes.disk.mountpoint(mount.volume)
+                base = mountpoint(env.volumes, mount.volume, record.id)
                 sources[mount.destination] = await _pin_subpath(env, record.id, index, mount, base)
             case "image":
                 image_root = await env.volumes.pins.create_mount_point(

@@ -10,20 +10,20 @@ from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.runtime.mount_parser import clean_path
 from engine.core.runtime.mount_record import MountRecord
-from engine.volumes.env import mountpoint
+from engine.volumes.env import find_source
 
 
 def render_mount_points(env: ContainersEnv, record: ContainerRecord) -> list[MountPoint]:
     """Return the `Mounts` field. Internal mounts and, as in Docker, `--tmpfs` are omitted."""
     tmpfs = {clean_path(path) for path in record.host_config.Tmpfs or {}}
     return [
-        _render_mount_point(env, mount)
+        _render_mount_point(env, record.id, mount)
         for mount in record.mounts
         if not (mount.hidden or (mount.kind == "tmpfs" and mount.destination in tmpfs))
     ]
 
 
-def _render_mount_point(env: ContainersEnv, mount: MountRecord) -> MountPoint:
+def _render_mount_point(env: ContainersEnv, container_id: str, mount: MountRecord) -> MountPoint:
     if mount.kind != "volume":
         return MountPoint(
             Type=mount.kind,
@@ -33,12 +33,13 @@ def _render_mount_point(env: ContainersEnv, mount: MountRecord) -> MountPoint:
             RW=not mount.read_only,
             Propagation=mount.propagation if mount.kind == "bind" else "",
         )
+    volume = env.volumes.store.find(mount.volume)
     return MountPoint(
         Type="volume",
         Name=mount.volume or UNSET,
-        Source=str(mountpoint(env.volumes, mount.volume)),
+        Source=find_source(env.volumes, mount.volume, container_id),
         Destination=mount.destination,
-        Driver=mount.driver or "local",
+        Driver=volume.driver if volume else mount.driver or "local",
         Mode=mount.mode,
         RW=not mount.read_only,
     )

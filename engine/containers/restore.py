@@ -36,6 +36,7 @@ from engine.settings import RuntimeBinary
 from engine.volumes.acquire import acquire
 from engine.volumes.mount import mount as mount_volume
 from engine.volumes.remove import remove as remove_volume
+from engine.volumes.restore import restore_plugin_mounts
 
 log = structlog.get_logger(__name__)
 
@@ -57,6 +58,7 @@ async def restore(env: ContainersEnv) -> None:
     for container_id in adopted:
         await remove_unrecorded_endpoints(env, container_id)
     await _remove_leftovers(env, adopted)
+    restore_plugin_mounts(env.volumes, adopted)
     for record in env.store.all():
         await _reconcile(env, record, adopted.get(record.id))
         if env.store.find(record.id) is not None:
@@ -108,8 +110,10 @@ async def _undo_interrupted_creations(env: ContainersEnv) -> None:
         if record.id in ids_with_layer and record.state.status is not Status.REMOVING:
             continue
         log.info("container.creation_undone", container_id=record.id)
+        others = (other for other in env.store.all() if other.id != record.id)
+        shared = {mount.volume for other in others for mount in other.mounts}  # --volumes-from
         for mount in record.mounts:
-            if mount.anonymous and mount.volume:
+            if mount.anonymous and mount.volume and mount.volume not in shared:
                 await _remove_volume(env, mount.volume)
         await teardown(env, record)
         await delete_files(env, record)

@@ -6,10 +6,11 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from api.errors import InvalidArgument
+from api.errors import InvalidArgument, NotFound
 
 ANONYMOUS_LABEL = "com.docker.volume.anonymous"
 DRIVER = "local"
+PLUGIN_CAPABILITY = "VolumeDriver"
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 _NAME_MAX = 255
@@ -73,6 +74,14 @@ class InvalidVolumeName(InvalidArgument):
         )
 
 
+class NoSuchVolumeDriver(NotFound):
+    """The driver of a new volume is neither `local` nor a plugin."""
+
+    def __init__(self, name: str, driver: str) -> None:
+        reason = f'error looking up volume plugin {driver}: plugin "{driver}" not found'
+        super().__init__(f"create {name}: {reason}")
+
+
 @dataclass(frozen=True, slots=True)
 class MountPlan:
     """The arguments of a mount(2) call; `data` holds the file-system-specific options."""
@@ -81,6 +90,17 @@ class MountPlan:
     device: str
     flags: int
     data: str
+
+
+def is_plugin(driver: str) -> bool:
+    """Return whether a request's driver names a plugin."""
+    return driver not in {"", DRIVER}
+
+
+def is_same_driver(driver: str, other: str) -> bool:
+    """Return whether two names mean one driver. A plugin's tag `latest` may be left out."""
+    is_same_name = driver.removesuffix(":latest") == other.removesuffix(":latest")
+    return is_same_name and is_plugin(driver) == is_plugin(other)
 
 
 def check_name(name: str) -> None:

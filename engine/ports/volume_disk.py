@@ -46,6 +46,9 @@ class VolumeDisk(Protocol):
         Errors:  Internal; with `is_exclusive`, the volume stays empty.
         """
 
+    async def copy_into(self, target: Path, subpath: str, root: Path, destination: str) -> None:
+        """Do `copy_up` for a directory that a plugin has mounted. Errors: Internal."""
+
     async def usage(self, name: str) -> int:
         """Return the size of a volume's content."""
 

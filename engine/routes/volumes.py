@@ -18,7 +18,7 @@ from api.versions import get_api_version
 from engine.routes.envs import Volumes
 from engine.routes.guards import get_stacks, get_volume_guard
 from engine.volumes.create import create
-from engine.volumes.inspect import inspect, to_api
+from engine.volumes.inspect import discover, inspect, to_api
 from engine.volumes.list import list_volumes
 from engine.volumes.prune import prune
 from engine.volumes.remove import remove
@@ -41,9 +41,9 @@ class NotAManager(Unavailable):
 @router.get("/volumes")
 async def get_volumes(request: Request, env: Volumes, query: Query) -> JsonResponse:
     """List volumes."""
-    response = list_volumes(env, query.filters())
+    response = await list_volumes(env, query.filters())
     if guard := get_volume_guard(request):
-        response = replace(response, Volumes=guard.select(response.Volumes, "list"))
+        response = replace(response, Volumes=guard.select(response.Volumes, "list"), Warnings=None)
     return JsonResponse(response)
 
 
@@ -83,7 +83,7 @@ async def prune_volumes(request: Request, env: Volumes, query: Form) -> JsonResp
 @router.get("/volumes/{name:path}")
 async def get_volume(request: Request, name: str, env: Volumes) -> JsonResponse:
     """Inspect a volume."""
-    volume, guard = inspect(env, name), get_volume_guard(request)
+    volume, guard = await inspect(env, name), get_volume_guard(request)
     return JsonResponse(guard.present(volume, "inspect") if guard else volume)
 
 
@@ -98,5 +98,6 @@ async def remove_volume(request: Request, name: str, env: Volumes, query: Query)
     """Remove a volume."""
     guard = get_volume_guard(request)
     check = guard.check_removal if guard else None
+    await discover(env, name)
     await remove(env, name, force=query.boolean("force"), check=check)
     return EmptyResponse()

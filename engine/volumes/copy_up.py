@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from engine.volumes.driver import get_driver
 from engine.volumes.env import VolumesEnv
 
 
@@ -21,11 +22,4 @@ async def copy_up(
     """
     async with env.store.lock(volume):
         record = env.store.get(volume)
-        # The copy can be atomic only if the volume is a plain directory that no other container
-        # has mounted, because the directory is then replaced by a rename.
-        is_exclusive = (
-            len(env.store.active_mounts(volume)) <= 1 and not record.options and not subpath
-        )
-        await env.disk.copy_up(
-            volume, subpath, container_root, destination, is_exclusive=is_exclusive
-        )
+        await get_driver(env, record).copy_up(record, container_root, destination, subpath)

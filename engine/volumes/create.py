@@ -4,31 +4,32 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from api.errors import Conflict, InvalidArgument, NotFound
+from api.errors import Conflict, InvalidArgument
 from api.ids import new_id
-from engine.core.volume import ANONYMOUS_LABEL, DRIVER, check_name, check_options
+from engine.core.volume import (
+    ANONYMOUS_LABEL,
+    DRIVER,
+    check_name,
+    check_options,
+    is_plugin,
+    is_same_driver,
+)
+from engine.volumes.driver import find_in_any_driver, get_driver
 from engine.volumes.env import VolumesEnv
-from engine.volumes.record import VolumeRecord
-from process.times import to_api_time
+from engine.volumes.record import VolumeRecord, format_created
+from process.lazy_imports import lazy_imports
 
-_SECOND_NS = 1_000_000_000
+with lazy_imports():
+    from engine.plugins.volumes import discovery
 
 
-class NoSuchVolumeDriver(NotFound):
-    """Only the local driver is built in."""
+class VolumeNameTaken(Conflict):
+    """Another driver has a volume with this name."""
 
     def __init__(self, name: str, driver: str) -> None:
-        reason = f'error looking up volume plugin {driver}: plugin "{driver}" not found'
-        super().__init__(f"create {name}: {reason}")
-
-
-class VolumeDirectoryNotEmpty(Conflict):
-    """The directory of a new volume already contains files that Skep did not create."""
-
-    def __init__(self, name: str, path: str) -> None:
         super().__init__(
-            f"create {name}: {path} contains files that do not belong to a Skep volume: move them "
-            "elsewhere first, or use them in place with type=bind"
+            f"create {name}: driver '{driver}' already has volume '{name}': volume name must be "
+            "unique"
         )
 
 
@@ -44,19 +45,46 @@ async def create(
     """Return the named volume, creating it if necessary; without a name, create an anonymous one.
 
     As in Docker, an existing volume is returned unchanged, and `labels` and `options` are ignored.
-    Errors:  InvalidArgument (name, options), NoSuchVolumeDriver, VolumeDirectoryNotEmpty, Internal.
+    Without a `driver` it may be any driver's volume, and a new volume is local.
+
+    Errors:  InvalidArgument (name, options), NoSuchVolumeDriver, VolumeNameTaken,
+             VolumeDirectoryNotEmpty, Internal; a plugin's errors.
     """
     if not name:
         name = new_id()
         labels = {**(labels or {}), ANONYMOUS_LABEL: ""}
-    if driver not in {"", DRIVER}:
-        raise NoSuchVolumeDriver(name, driver)
-    _validate(name, options or {})
+    if not is_plugin(driver):
+        _validate(name, options or {})
+    requested = VolumeRecord(
+        name=name,
+        created=format_created(env.clock.now_ns()),
+        labels=None if labels is None else dict(labels),
+        options=dict(options or {}),
+        owner=owner,
+        driver=driver or DRIVER,
+    )
     async with env.store.lock(name):
-        existing = env.store.find(name)
-        if existing is not None:
+        existing = await _find_existing(env, requested, driver)
+        if existing is not None and not driver:
             return existing
-        return await _create_new(env, name, options, labels, owner)
+        if existing is not None and not is_same_driver(existing.driver, driver):
+            raise VolumeNameTaken(name, existing.driver)
+        record = await get_driver(env, requested).create(requested)
+    if record is not existing:
+        env.events.publish("volume", "create", name, {"driver": record.driver}, owner=record.stack)
+    return record
+
+
+async def _find_existing(
+    env: VolumesEnv, requested: VolumeRecord, driver: str
+) -> VolumeRecord | None:
+    record = env.store.find(requested.name)
+    if record is None:
+        may_be_elsewhere = not driver and ANONYMOUS_LABEL not in (requested.labels or {})
+        return await find_in_any_driver(env, requested.name) if may_be_elsewhere else None
+    if record.is_local or is_same_driver(record.driver, driver):
+        return record
+    return await discovery.confirm(env, record)
 
 
 def _validate(name: str, options: Mapping[str, str]) -> None:
@@ -65,31 +93,3 @@ def _validate(name: str, options: Mapping[str, str]) -> None:
         check_options(options)
     except InvalidArgument as error:
         raise InvalidArgument(f"create {name}: {error.message}") from error
-
-
-async def _create_new(
-    env: VolumesEnv,
-    name: str,
-    options: Mapping[str, str] | None,
-    labels: Mapping[str, str] | None,
-    owner: str,
-) -> VolumeRecord:
-    record = VolumeRecord(
-        name=name,
-        created=to_api_time(env.clock.now_ns() // _SECOND_NS * _SECOND_NS),
-        labels=None if labels is None else dict(labels),
-        options=dict(options or {}),
-        owner=owner,
-    )
-    if await env.disk.has_files(name):
-        raise VolumeDirectoryNotEmpty(name, str(env.disk.mountpoint(name).parent))
-    # Create the directory first: after a crash, an empty directory is harmless, unlike a record
-    # without a directory.
-    await env.disk.create(name)
-    try:
-        await env.store.put(record)
-    except BaseException:
-        await env.disk.remove(name)
-        raise
-    env.events.publish("volume", "create", name, {"driver": DRIVER}, owner=record.stack)
-    return record

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import asyncio
+from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from engine.events.bus import EventBus
 from engine.ports.pinned_paths import PinnedPaths
@@ -11,18 +13,36 @@ from engine.ports.volume_disk import VolumeDisk
 from engine.volumes.store import VolumeStore
 from process.clock import Clock
 
+if TYPE_CHECKING:
+    from engine.ports.plugins import Plugins
+
 
 @dataclass(frozen=True, slots=True)
 class VolumesEnv:
-    """The store and the adapters that volume operations use."""
+    """The store and the adapters that volume operations use.
+
+    `repairs` are the tasks that finish unmounts and removals for plugins, by volume.
+    """
 
     store: VolumeStore
     disk: VolumeDisk
     events: EventBus
     clock: Clock
     pins: PinnedPaths
+    plugins: Plugins | None = None
+    repairs: dict[str, asyncio.Task[None]] = field(default_factory=dict)
 
 
-def mountpoint(env: VolumesEnv, name: str) -> Path:
-    """Return the path of a volume's content on the host."""
-    return env.disk.mountpoint(name)
+def find_source(env: VolumesEnv, name: str, container_id: str) -> str:
+    """Return a volume's path for a container; "" if its plugin has not mounted it."""
+    record = env.store.find(name)
+    if record is None or record.is_local:
+        return str(env.disk.mountpoint(name))
+    return record.mounts.get(container_id, "")
+
+
+def mountpoint(env: VolumesEnv, name: str, container_id: str = "") -> Path:
+    """Return the path of a mounted volume's content on the host."""
+    source = find_source(env, name, container_id)
+    assert source, "the volume is mounted"
+    return Path(source)

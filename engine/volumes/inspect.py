@@ -4,25 +4,45 @@ from __future__ import annotations
 
 from msgspec import UNSET
 
+from api.errors import NotFound
 from api.types.volumes import Volume, VolumeUsage
-from engine.core.volume import DRIVER
+from engine.volumes.driver import find_in_any_driver, get_driver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
 
 
-def inspect(env: VolumesEnv, name: str) -> Volume:
-    """Return a volume's API object. Errors: NoSuchVolume."""
-    return to_api(env, env.store.get(name))
+async def inspect(env: VolumesEnv, name: str) -> Volume:
+    """Return a volume's API object. Errors: NotFound; a plugin's errors."""
+    await discover(env, name)
+    record = env.store.get(name)
+    return await get_driver(env, record).inspect(record, to_api(env, record))
+
+
+async def discover(env: VolumesEnv, name: str) -> None:
+    """Record the volume with this name, if only a plugin knows it."""
+    if env.store.find_any(name) is None:
+        async with env.store.lock(name):
+            await find_in_any_driver(env, name)
+
+
+async def has_volume(env: VolumesEnv, name: str) -> bool:
+    """Return whether any driver has a volume. Errors: those of the volume's plugin."""
+    try:
+        await inspect(env, name)
+    except NotFound:
+        return False
+    return True
 
 
 def to_api(env: VolumesEnv, record: VolumeRecord, usage: VolumeUsage | None = None) -> Volume:
     """Render a record, with its usage if given."""
     return Volume(
         CreatedAt=record.created,
-        Driver=DRIVER,
+        Driver=record.driver,
         Labels=record.labels,
-        Mountpoint=str(env.disk.mountpoint(record.name)),
+        Mountpoint=str(env.disk.mountpoint(record.name)) if record.is_local else "",
         Name=record.name,
         Options=record.options or None,
+        Scope=record.scope,
         UsageData=UNSET if usage is None else usage,
     )

@@ -2,27 +2,44 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from api.filters import Filters, passes_label_filters
 from api.types.volumes import VolumeListResponse
-from engine.core.volume import DRIVER
+from engine.core.volume import PLUGIN_CAPABILITY, is_plugin, is_same_driver
 from engine.core.volume_filters import LIST_KEYS, matches_name
 from engine.volumes.env import VolumesEnv
 from engine.volumes.inspect import to_api
+from process.lazy_imports import lazy_imports
+
+with lazy_imports():
+    from engine.plugins.volumes import discovery
 
 
-def list_volumes(env: VolumesEnv, filters: Filters) -> VolumeListResponse:
+async def list_volumes(env: VolumesEnv, filters: Filters) -> VolumeListResponse:
     """Return the volumes that match the filters, sorted by name. Errors: InvalidFilter."""
     filters.check(LIST_KEYS)
     dangling = filters.flag("dangling")
     drivers = filters.get("driver", ())
-    if drivers and DRIVER not in drivers:
-        return VolumeListResponse()
+    has_plugins = not drivers or any(map(is_plugin, drivers))
+    paths, warnings = await _list_plugin_mountpoints(env) if has_plugins else ({}, [])
+    volumes = [
+        to_api(env, record)
+        for record in env.store.all()
+        if (record.is_local or record.name in paths)
+        and (not drivers or any(is_same_driver(record.driver, driver) for driver in drivers))
+        and matches_name(filters, record.name)
+        and passes_label_filters(record.labels or {}, filters)
+        and (dangling is None or dangling != bool(env.store.references(record.name)))
+    ]
     return VolumeListResponse(
-        [
-            to_api(env, record)
-            for record in env.store.all()
-            if matches_name(filters, record.name)
-            and passes_label_filters(record.labels or {}, filters)
-            and (dangling is None or dangling != bool(env.store.references(record.name)))
-        ]
+        [replace(volume, Mountpoint=volume.Mountpoint or paths[volume.Name]) for volume in volumes],
+        warnings or None,
     )
+
+
+async def _list_plugin_mountpoints(env: VolumesEnv) -> tuple[dict[str, str], list[str]]:
+    plugins = [] if env.plugins is None else await env.plugins.list(PLUGIN_CAPABILITY)
+    if not plugins and not env.store.list_plugin_volumes():
+        return {}, []
+    return await discovery.list_mountpoints(env, plugins)

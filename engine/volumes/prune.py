@@ -20,7 +20,8 @@ async def prune(
     """Remove unused anonymous volumes, and with the filter `all` unused named volumes too.
 
     `all_by_default` is the default of that filter, which is true before API 1.42. A volume that a
-    container acquires during the prune is kept, and so is the volume of a stateful service.
+    container acquires during the prune is kept, and so is the volume of a stateful service. As in
+    Docker, the volumes of plugins are never pruned: other nodes may use them.
 
     Errors:  InvalidFilter.
     """
@@ -28,12 +29,12 @@ async def prune(
     include_named = filters.flag("all") or (all_by_default and "all" not in filters)
 
     def check(current: VolumeRecord) -> None:
-        if not is_selected(current.stack, stacks):
-            raise Conflict("another stack has created the volume again")
+        if not (current.is_local and is_selected(current.stack, stacks)):
+            raise Conflict("another stack or driver has created the volume again")
 
     removed: list[str] = []
     reclaimed_bytes = 0
-    for record in env.store.select(stacks):
+    for record in env.store.select_local(stacks):
         is_anonymous = ANONYMOUS_LABEL in (record.labels or {})
         if not (include_named or is_anonymous) or not passes_label_filters(
             record.labels or {}, filters

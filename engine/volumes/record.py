@@ -5,6 +5,10 @@ from __future__ import annotations
 from msgspec import Struct, field
 
 from engine.core.owners import find_labelled_stack
+from engine.core.volume import DRIVER
+from process.times import to_api_time
+
+_SECOND_NS = 1_000_000_000
 
 
 class VolumeRecord(Struct, frozen=True, kw_only=True):
@@ -13,6 +17,11 @@ class VolumeRecord(Struct, frozen=True, kw_only=True):
     `labels` is None if the request had none, which `docker volume inspect` shows as null.
     `removing` is persisted before the directory is deleted, so that an interrupted removal is
     finished at the next startup.
+
+    Only for the volumes of plugins:
+    mounts:        the path of each container's mount; "" until the plugin has answered.
+    is_tentative:  the record only repeats what the plugin says, and ends with its volume. The
+                   volume was discovered and never mounted, or is being created or removed.
     """
 
     name: str
@@ -21,8 +30,22 @@ class VolumeRecord(Struct, frozen=True, kw_only=True):
     options: dict[str, str] = field(default_factory=dict)
     removing: bool = False
     owner: str = ""
+    driver: str = DRIVER
+    scope: str = "local"
+    mounts: dict[str, str] = field(default_factory=dict)
+    is_tentative: bool = False
+
+    @property
+    def is_local(self) -> bool:
+        """Whether the volume has the built-in driver."""
+        return self.driver == DRIVER
 
     @property
     def stack(self) -> str:
         """The stack that owns the volume; "" if there is none."""
         return self.owner or find_labelled_stack(self.labels)
+
+
+def format_created(time_ns: int) -> str:
+    """Return a time as the field `created` has it."""
+    return to_api_time(time_ns // _SECOND_NS * _SECOND_NS)

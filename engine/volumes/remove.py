@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-import msgspec
-
 from api.errors import Conflict
-from engine.core.volume import DRIVER
+from engine.core.volume import ANONYMOUS_LABEL
+from engine.volumes.driver import get_driver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
+from process.lazy_imports import lazy_imports
+
+with lazy_imports():
+    from engine.plugins.volumes import driver
 
 
 class VolumeInUse(Conflict):
@@ -29,19 +32,27 @@ async def remove(
     """Delete a volume and its content; with `force`, a missing volume is not an error.
 
     `check` may refuse the volume, and runs once its name cannot pass to another.
-    Errors:  NoSuchVolume, VolumeInUse, Internal.
+    Errors:  NoSuchVolume, VolumeInUse, Internal; a plugin's errors.
     """
-    async with env.store.lock(name):
-        record = env.store.find(name) if force else env.store.get(name)
-        if record is None:
-            return
-        if check is not None:
-            check(record)
-        container_ids = env.store.references(name)
-        if container_ids:
-            raise VolumeInUse(name, container_ids)
-        await env.store.put(msgspec.structs.replace(record, removing=True))
-        await env.disk.unmount(name)
-        await env.disk.remove(name)
-        await env.store.drop(name)
-    env.events.publish("volume", "destroy", name, {"driver": DRIVER}, owner=record.stack)
+    record = env.store.find(name)
+    if force and record and not record.is_local and ANONYMOUS_LABEL in (record.labels or {}):
+        # Neither a container's removal nor the daemon's start may wait for a plugin.
+        _check_removal(env, record, check)
+        await driver.remove_in_background(env, name)
+    else:
+        async with env.store.lock(name):
+            record = env.store.find(name) if force else env.store.get(name)
+            if record is None:
+                return
+            _check_removal(env, record, check)
+            await get_driver(env, record).remove(record, force=force)
+    env.events.publish("volume", "destroy", name, {"driver": record.driver}, owner=record.stack)
+
+
+def _check_removal(
+    env: VolumesEnv, record: VolumeRecord, check: Callable[[VolumeRecord], None] | None
+) -> None:
+    if check is not None:
+        check(record)
+    if container_ids := env.store.references(record.name):
+        raise VolumeInUse(record.name, container_ids)

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 import structlog
 
 from api.errors import SkepError
 from engine.volumes.env import VolumesEnv
+from process.lazy_imports import lazy_imports
+from process.tasks import cancel
+
+with lazy_imports():
+    from engine.plugins.volumes import driver
 
 log = structlog.get_logger(__name__)
 
@@ -22,8 +29,22 @@ async def restore(env: VolumesEnv) -> None:
         await env.disk.unmount(record.name)
         await env.disk.remove(record.name)
         await env.store.drop(record.name)
-    for record in env.store.all():
+    for record in env.store.select_local(None):
         try:
             await env.disk.create(record.name)
         except SkepError as error:
             log.warning("volume.unusable", volume=record.name, reason=error.message)
+
+
+def restore_plugin_mounts(env: VolumesEnv, running_ids: Collection[str]) -> None:
+    """Adopt the running containers' mounts of plugins' volumes; undo all others in the background.
+
+    Call it once no other container has a process, and before any is started.
+    """
+    for record in env.store.list_plugin_volumes():
+        driver.restore(env, record, running_ids)
+
+
+async def shut_down(env: VolumesEnv) -> None:
+    """Cancel the background work, which the next daemon resumes."""
+    await cancel(*env.repairs.values())

@@ -6,13 +6,14 @@ It also tracks the containers that reference and mount each volume.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from weakref import WeakValueDictionary
 
 import msgspec
 
 from api.errors import NoSuchVolume
 from engine.core.owners import Stacks, is_selected
-from engine.ports.records import RecordChange, Records
+from engine.ports.records import RecordChange, RecordKind, Records
 from engine.volumes.record import VolumeRecord
 
 
@@ -33,7 +34,7 @@ class VolumeStore:
 
     async def load(self) -> None:
         """Read all volumes from the records."""
-        documents = await self._records.load("volume")
+        documents = await self._records.load("plugin volume") | await self._records.load("volume")
         self._volumes = {
             key: msgspec.json.decode(document, type=VolumeRecord)
             for key, document in sorted(documents.items())
@@ -46,13 +47,23 @@ class VolumeStore:
             key=lambda record: record.name,
         )
 
-    def select(self, stacks: Stacks) -> list[VolumeRecord]:
-        """Return the volumes of some stacks, sorted by name."""
-        return [record for record in self.all() if is_selected(record.stack, stacks)]
+    def select_local(self, stacks: Stacks) -> list[VolumeRecord]:
+        """Return the local volumes of some stacks, sorted by name."""
+        return [
+            record for record in self.all() if record.is_local and is_selected(record.stack, stacks)
+        ]
 
     def interrupted_removals(self) -> list[VolumeRecord]:
-        """Return the volumes whose removal was interrupted."""
-        return [record for record in self._volumes.values() if record.removing]
+        """Return the local volumes whose removal was interrupted."""
+        return [record for record in self._volumes.values() if record.removing and record.is_local]
+
+    def list_plugin_volumes(self) -> list[VolumeRecord]:
+        """Return the volumes of plugins, including those that are being removed."""
+        return [record for record in self._volumes.values() if not record.is_local]
+
+    def find_any(self, name: str) -> VolumeRecord | None:
+        """Return a volume even if it is being removed; None if there is none."""
+        return self._volumes.get(name)
 
     def find(self, name: str) -> VolumeRecord | None:
         """Return a volume, None if there is none."""
@@ -75,9 +86,7 @@ class VolumeStore:
         previous = self._volumes.get(record.name)
         self._volumes[record.name] = record
         try:
-            await self._records.apply(
-                [RecordChange("volume", record.name, msgspec.json.encode(record))]
-            )
+            await self._records.apply([_to_change(record)])
         except BaseException:
             if previous is None:
                 del self._volumes[record.name]
@@ -85,10 +94,25 @@ class VolumeStore:
                 self._volumes[record.name] = previous
             raise
 
+    async def add_unknown(self, records: Iterable[VolumeRecord]) -> None:
+        """Store in one write the records whose names are neither taken nor being worked on."""
+        added = {
+            record.name: record
+            for record in records
+            if record.name not in self._volumes and not self.is_busy(record.name)
+        }
+        self._volumes.update(added)
+        await self._records.apply([*map(_to_change, added.values())])
+
     async def drop(self, name: str) -> None:
         """Delete a volume's record; does nothing if there is none."""
-        await self._records.apply([RecordChange("volume", name, None)])
-        self._volumes.pop(name, None)
+        if record := self._volumes.get(name):
+            await self._records.apply([RecordChange(_get_kind(record), name, None)])
+            self._volumes.pop(name, None)
+
+    def is_busy(self, name: str) -> bool:
+        """Return whether an operation holds a volume's lock, or waits for it."""
+        return name in self._locks
 
     def lock(self, name: str) -> asyncio.Lock:
         """Return the lock that serializes operations on one volume's directory."""
@@ -117,6 +141,15 @@ class VolumeStore:
     def active_mounts(self, name: str) -> list[str]:
         """Return the ids of the running containers that use the volume."""
         return list(self._active_mounts.get(name, ()))
+
+
+def _get_kind(record: VolumeRecord) -> RecordKind:
+    # An older daemon would create an empty directory for every record of the kind "volume".
+    return "volume" if record.is_local else "plugin volume"
+
+
+def _to_change(record: VolumeRecord) -> RecordChange:
+    return RecordChange(_get_kind(record), record.name, msgspec.json.encode(record))
 
 
 def _discard(ids_by_volume: dict[str, dict[str, None]], name: str, container_id: str) -> bool:

@@ -9,9 +9,9 @@ from engine.volumes.inspect import to_api
 
 
 async def usage(env: VolumesEnv, stacks: Stacks = None) -> list[Volume]:
-    """Return every volume with its size in bytes and its reference count."""
+    """Return every local volume with its size in bytes and its reference count."""
     volumes: list[Volume] = []
-    for record in env.store.select(stacks):
+    for record in env.store.select_local(stacks):
         size = await env.disk.usage(record.name)
         usage_data = VolumeUsage(RefCount=len(env.store.references(record.name)), Size=size)
         volumes.append(to_api(env, record, usage_data))

@@ -56,7 +56,7 @@ class FakeExecutor:
     removed: list[str] = field(default_factory=list)
     volume_labels: dict[str, dict[str, str]] = field(default_factory=dict)
 
-    def has_volume(self, name: str) -> bool:
+    async def has_volume(self, name: str) -> bool:
         """Return whether the volume has an entry in `volume_labels`."""
         return name in self.volume_labels
 

@@ -54,6 +54,10 @@ class FakeVolumeDisk:
         """Record the request."""
         self.copies.append((name, subpath, str(root / destination.lstrip("/")), is_exclusive))
 
+    async def copy_into(self, target: Path, subpath: str, root: Path, destination: str) -> None:
+        """Record the request, with the directory in place of a name."""
+        await self.copy_up(str(target), subpath, root, destination, is_exclusive=False)
+
     async def usage(self, name: str) -> int:
         """Return 4096 bytes for every existing volume."""
         return 4096 if name in self.present else 0

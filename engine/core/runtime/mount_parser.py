@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from api.errors import InvalidArgument
 from api.types.containers import Mount, TmpfsOptions
 from engine.core.runtime.mount_record import MountRecord
-from engine.core.volume import check_name
+from engine.core.volume import check_name, is_plugin
 
 _PROPAGATION = frozenset({"private", "rprivate", "shared", "rshared", "slave", "rslave"})
 # Go's FileMode has its own bits for a directory, setuid, setgid and sticky; Docker ignores them.
@@ -124,16 +124,17 @@ def _parse_volume_mount(mount: Mount, target: str) -> MountRecord:
     options = mount.VolumeOptions or None
     name = mount.Source or ""
     subpath = _parse_subpath(mount, (options.Subpath if options else "") or "")
-    if name:
+    driver = (options.DriverConfig if options else None) or None
+    driver_name = (driver.Name if driver else "") or ""
+    if name and not is_plugin(driver_name):
         _check_volume_name(name)
     if subpath and not name:
         raise _mount_error(mount, "must not set Subpath when using anonymous volumes")
-    driver = (options.DriverConfig if options else None) or None
     return MountRecord(
         kind="volume",
         destination=target,
         volume=name,
-        driver=(driver.Name if driver else "") or "local",
+        driver=driver_name,
         subpath=subpath,
         read_only=bool(mount.ReadOnly),
         mode="z",
@@ -210,12 +211,13 @@ def _parse_bind_with_mode(
         )
     if propagation:
         raise _wrong_option_error(text, "volume", "BindOptions")
-    _check_volume_name(source)
+    if not is_plugin(driver):
+        _check_volume_name(source)
     return MountRecord(
         kind="volume",
         destination=destination,
         volume=source,
-        driver=driver or "local",
+        driver=driver,
         read_only="ro" in options,
         mode=mode or "z",
         copy_up="nocopy" not in options,

@@ -27,9 +27,9 @@ def build_task(claimed):
     return AssignedTask(ID="a", ServiceName="db", Slot=1, ServiceLabels=labels)
 
 
-def test_missing_volume_stops_the_task() -> None:
+async def test_missing_volume_stops_the_task() -> None:
     with pytest.raises(ClaimedVolumeMissing, match=r"data-1 is missing.*claim release db\.1"):
-        check_claimed_volumes(FakeExecutor(), build_task("old,data-1"), CONTAINER)
+        await check_claimed_volumes(FakeExecutor(), build_task("old,data-1"), CONTAINER)
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def test_missing_volume_stops_the_task() -> None:
 async def test_new_volume_is_labelled_only_for_a_stateful_task(claimed, expected) -> None:
     executor, task = FakeExecutor(), build_task(claimed)
 
-    check_claimed_volumes(executor, task, CONTAINER)
+    await check_claimed_volumes(executor, task, CONTAINER)
     await label_claimed_volumes(executor, task, CONTAINER)
 
     assert executor.volume_labels == expected

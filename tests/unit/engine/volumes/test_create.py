@@ -29,7 +29,7 @@ async def test_directory_with_foreign_files_is_refused() -> None:
 async def test_created_volume_is_shown(harness: VolumesHarness) -> None:
     await create(harness.env, "data", labels={"tier": "db"})
 
-    response = inspect(harness.env, "data")
+    response = await inspect(harness.env, "data")
 
     assert ("data", "local", "local", {"tier": "db"}, None) == (
         response.Name,

@@ -36,7 +36,7 @@ async def test_list_filters(
     acquire(harness.env, "data", "c1")
 
     assert expected == [
-        volume.Name for volume in list_volumes(harness.env, Filters(filters)).Volumes
+        volume.Name for volume in (await list_volumes(harness.env, Filters(filters))).Volumes
     ]
 
 
@@ -48,8 +48,8 @@ async def test_list_filters(
         ({"dangling": ["true", "false"]}, "invalid filter 'dangling="),
     ],
 )
-def test_wrong_filter_is_refused(
+async def test_wrong_filter_is_refused(
     harness: VolumesHarness, filters: dict[str, list[str]], message: str
 ) -> None:
     with pytest.raises(InvalidArgument, match=message):
-        list_volumes(harness.env, Filters(filters))
+        await list_volumes(harness.env, Filters(filters))

@@ -36,7 +36,7 @@ async def test_released_volume_is_removed(harness: VolumesHarness) -> None:
     assert not harness.records.documents
     assert ("destroy", "data") == harness.published()[-1]
     with pytest.raises(NoSuchVolume, match="get data: no such volume"):
-        inspect(harness.env, "data")
+        await inspect(harness.env, "data")
 
 
 async def test_removing_a_missing_volume_needs_force(harness: VolumesHarness) -> None:

@@ -30,4 +30,4 @@ async def test_volumes_survive_a_restart(harness: VolumesHarness) -> None:
     after = harness.restarted()
     await restore(after.env)
 
-    assert inspect(harness.env, "data") == inspect(after.env, "data")
+    assert await inspect(harness.env, "data") == await inspect(after.env, "data")

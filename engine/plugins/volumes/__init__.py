@@ -1,0 +1,1 @@
+"""Volume plugins: the `VolumeDriver` for all volumes that are not `local`."""

@@ -1,0 +1,134 @@
+"""Call the methods of a volume plugin."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final, TypeVar
+
+from msgspec import Struct
+
+from api.errors import Internal
+from api.http.bodies import build_json_decoder
+from engine.core.volume import PLUGIN_CAPABILITY
+from engine.plugins.volumes.core.protocol import (
+    EmptyVolumeMessage,
+    PluginVolume,
+    PluginVolumeList,
+    PluginVolumeResponse,
+    VolumeCapabilitiesResponse,
+    VolumeMountRequest,
+    VolumeNameRequest,
+    VolumeOptionsRequest,
+    is_valid_name,
+)
+from engine.ports.plugins import Plugin, PluginRefused, PluginUnavailable
+from engine.volumes.env import VolumesEnv
+
+T = TypeVar("T")
+
+_READ_TIMEOUT_S: Final = 30.0
+_WRITE_TIMEOUT_S: Final = 120.0  # a cloud may need that long to attach a disk
+
+_decode_empty = build_json_decoder(EmptyVolumeMessage)
+_decode_path: Callable[[bytes], PluginVolume] = build_json_decoder(PluginVolume)
+_decode_volume: Callable[[bytes], PluginVolumeResponse] = build_json_decoder(PluginVolumeResponse)
+_decode_list: Callable[[bytes], PluginVolumeList] = build_json_decoder(PluginVolumeList)
+_decode_capabilities = build_json_decoder(VolumeCapabilitiesResponse)
+
+
+@dataclass(frozen=True, slots=True)
+class VolumePlugin:
+    """The client of one plugin. Each call raises a SkepError with the plugin's name."""
+
+    plugin: Plugin
+    read_timeout_s: float = _READ_TIMEOUT_S
+
+    @property
+    def name(self) -> str:
+        """The plugin's full name."""
+        return self.plugin.name
+
+    async def get_scope(self) -> str:
+        """Return `global` or `local`. A plugin need not implement this method."""
+        try:
+            response = await self._read("Capabilities", EmptyVolumeMessage(), _decode_capabilities)
+        except PluginRefused:
+            return "local"
+        return "global" if response.Capabilities.Scope.lower() == "global" else "local"
+
+    async def list(self) -> dict[str, PluginVolume]:
+        """Return the plugin's volumes by name."""
+        response = await self._read("List", EmptyVolumeMessage(), _decode_list)
+        volumes = response.Volumes or ()
+        return {volume.Name: volume for volume in volumes if is_valid_name(volume.Name)}
+
+    async def find(self, name: str, *, is_expected: bool = False) -> PluginVolume | None:
+        """Return a volume; None if the plugin does not have it.
+
+        The protocol has the same error for a missing volume as for failed storage. So the list
+        must confirm the absence of a volume that `is_expected`.
+        """
+        try:
+            return (await self._read("Get", VolumeNameRequest(name), _decode_volume)).Volume
+        except PluginRefused:
+            if is_expected and name in await self.list():
+                raise
+            return None
+
+    async def get_path(self, name: str, volume: PluginVolume) -> str:
+        """Return a volume's path on the host, from a response or else by asking; "" if none."""
+        if not volume.Mountpoint:
+            with suppress(PluginRefused):
+                volume = await self._read("Path", VolumeNameRequest(name), _decode_path)
+        return (await self.locate([volume]))[0]
+
+    async def locate(self, volumes: Sequence[PluginVolume]) -> Sequence[str]:
+        """Return the volumes' paths on the host, with "" for a missing or invalid path."""
+
+        def translate(volume: PluginVolume) -> str:
+            try:
+                return str(self.plugin.host_path(volume.Mountpoint))
+            except PluginUnavailable:
+                return ""
+
+        try:
+            async with asyncio.timeout(self.read_timeout_s):
+                return await asyncio.to_thread(lambda: [*map(translate, volumes)])
+        except TimeoutError:
+            raise PluginUnavailable(self.name, "mount point", "the file system hangs") from None
+
+    async def create(self, name: str, options: dict[str, str]) -> None:
+        """Create a volume."""
+        await self._write("Create", VolumeOptionsRequest(name, options), _decode_empty)
+
+    async def remove(self, name: str) -> None:
+        """Remove a volume. The plugin decides whether that deletes its data."""
+        await self._write("Remove", VolumeNameRequest(name), _decode_empty)
+
+    async def mount(self, name: str, container_id: str) -> str:
+        """Mount a volume for a container, and return its path on the host."""
+        response = await self._write("Mount", VolumeMountRequest(name, container_id), _decode_path)
+        if path := await self.get_path(name, response):
+            return path
+        raise Internal(f"the plugin {self.name} returned no valid mount point for {name}")
+
+    async def unmount(self, name: str, container_id: str) -> None:
+        """Undo one `mount`."""
+        await self._write("Unmount", VolumeMountRequest(name, container_id), _decode_empty)
+
+    async def _read(self, method: str, request: Struct, decode: Callable[[bytes], T]) -> T:
+        method = f"{PLUGIN_CAPABILITY}.{method}"
+        return await self.plugin.call(method, request, decode, timeout_s=self.read_timeout_s)
+
+    async def _write(self, method: str, request: Struct, decode: Callable[[bytes], T]) -> T:
+        method = f"{PLUGIN_CAPABILITY}.{method}"
+        return await self.plugin.call(method, request, decode, timeout_s=_WRITE_TIMEOUT_S)
+
+
+async def connect(env: VolumesEnv, driver: str) -> VolumePlugin:
+    """Return the client of a driver. Errors: PluginNotFound; others if it does not answer."""
+    assert env.plugins is not None
+    return VolumePlugin(await env.plugins.get(driver, PLUGIN_CAPABILITY))

@@ -1,0 +1,1 @@
+"""The messages and rules of volume plugins, without I/O."""

@@ -1,0 +1,89 @@
+"""The messages of the VolumeDriver protocol, and the names that may be sent in them.
+
+Source: Docker's documentation, "Docker volume plugins", section "Volume plugin protocol".
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from msgspec import Struct, field
+
+from api.errors import InvalidArgument
+
+_MAX_NAME_LENGTH: Final = 1024
+
+
+class EmptyVolumeMessage(Struct, frozen=True):
+    """The request of List and Capabilities, and the response to Create, Remove and Unmount."""
+
+
+class VolumeNameRequest(Struct, frozen=True):
+    """The request of Get, Path and Remove."""
+
+    Name: str
+
+
+class VolumeOptionsRequest(Struct, frozen=True):
+    """The request of Create."""
+
+    Name: str
+    Opts: dict[str, str]
+
+
+class VolumeMountRequest(Struct, frozen=True):
+    """The request of Mount and Unmount. `ID` tells the users of a volume apart."""
+
+    Name: str
+    ID: str
+
+
+class PluginVolume(Struct, frozen=True):
+    """A volume as its plugin describes it. Mount and Path return only `Mountpoint`."""
+
+    Name: str = ""
+    Mountpoint: str = ""
+    CreatedAt: str = ""
+    Status: dict[str, Any] | None = None
+
+
+class PluginVolumeResponse(Struct, frozen=True):
+    """The response to Get."""
+
+    Volume: PluginVolume | None = None
+
+
+class PluginVolumeList(Struct, frozen=True):
+    """The response to List."""
+
+    Volumes: list[PluginVolume] | None = None
+
+
+class VolumeCapabilities(Struct, frozen=True):
+    """A plugin's scope: `global` if all nodes see the same volumes."""
+
+    Scope: str = ""
+
+
+class VolumeCapabilitiesResponse(Struct, frozen=True):
+    """The response to Capabilities."""
+
+    Capabilities: VolumeCapabilities = field(default_factory=VolumeCapabilities)
+
+
+def is_valid_name(name: str) -> bool:
+    """Return whether a plugin's volume may have a name. Many plugins append it to a directory."""
+    return (
+        len(name) <= _MAX_NAME_LENGTH
+        and name.isprintable()
+        and {"", ".", ".."}.isdisjoint(name.split("/"))
+    )
+
+
+def check_name(name: str) -> None:
+    """Reject a name that `is_valid_name` does not accept. Errors: InvalidArgument."""
+    if not is_valid_name(name):
+        raise InvalidArgument(
+            f"invalid volume name {name[:64]!r}: use at most {_MAX_NAME_LENGTH} printable "
+            'characters, and no path element that is empty, "." or ".."'
+        )
