@@ -1,16 +1,45 @@
-"""Warn about bind mounts of `/var/lib/docker`, which contains none of Skep's data."""
+"""Docker's data root, `/var/lib/docker`, and its counterparts in Skep's."""
 
 from __future__ import annotations
 
 from pathlib import PurePosixPath
+from typing import Final
 
-_DOCKER_DATA_ROOT = PurePosixPath("/var/lib/docker")
+DOCKER_DATA_ROOT: Final = PurePosixPath("/var/lib/docker")
+
+JSON_LOGS_DIRECTORY: Final = "docker/containers"
+"""Relative to Skep's data root. It is apart from the CRI logs, so that no `*.log` matches both."""
+
+JSON_LOGS_MARKER: Final = ".skep"
+"""A file in that directory, which distinguishes it from Docker's own."""
+
+DOCKER_PATHS_VARIABLE: Final = "SKEP_DOCKER_PATHS"
+"""With the value 1, the setting `docker-paths` defaults to true."""
+
+DOCKER_PATHS_PLUGIN: Final = ("Paths", "docker")
+"""The type and name of the plugin entry by which a node advertises `docker-paths`."""
+
+_COUNTERPARTS: Final = ("containers", "image", "overlay2", "volumes")
+
+
+def has_counterpart(source: str) -> bool:
+    """Return whether a node with `docker-paths` redirects a bind mount of this path."""
+    path = PurePosixPath(source)
+    return ".." not in path.parts and (
+        path == DOCKER_DATA_ROOT
+        or any(path.is_relative_to(DOCKER_DATA_ROOT / name) for name in _COUNTERPARTS)
+    )
 
 
 def data_root_hint(source: str, data_root: str = "/var/lib/skep") -> str:
     """Return a hint if a mount's source is inside Docker's data root; otherwise ""."""
     path, own_root = PurePosixPath(source), PurePosixPath(data_root)
-    if not path.is_relative_to(_DOCKER_DATA_ROOT) or own_root.is_relative_to(_DOCKER_DATA_ROOT):
+    if not path.is_relative_to(DOCKER_DATA_ROOT) or own_root.is_relative_to(DOCKER_DATA_ROOT):
         return ""
-    counterpart = own_root / path.relative_to(_DOCKER_DATA_ROOT)
-    return f"{source} is Docker's path and has none of Skep's data: mount {counterpart} instead"
+    advice = f"mount {own_root / path.relative_to(DOCKER_DATA_ROOT)} instead"
+    if path == DOCKER_DATA_ROOT / "containers":
+        advice += (
+            f", or for Docker's JSON logs {own_root / JSON_LOGS_DIRECTORY}, "
+            "with the daemon's setting json-log-files"
+        )
+    return f"{source} is Docker's path and has none of Skep's data: {advice}"

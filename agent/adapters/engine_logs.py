@@ -27,7 +27,7 @@ class EngineLogs:
     ) -> AsyncIterator[ContainerLogChunk]:
         """Yield a container's log. With `--details`, each line starts with `context`."""
         record = self._env.store.resolve(container_id)
-        check_readable(self._env, record)
+        await check_readable(self._env, record)
         details = b""
         if options.details:
             attributes = build_details_prefix(self._env, record).strip().decode()

@@ -15,14 +15,17 @@ from agent.core.daemon_json import decode
 from agent.core.installation import (
     CONFIG_PATH,
     DOCKER_CONFIG_PATH,
+    DOCKER_CONTAINERS_PATH,
     DOCKER_SOCKET_PATH,
     DOCKER_UNITS,
+    DROP_IN_PATH,
     PACKAGED_UNIT_PATHS,
     CreateSymlink,
     InstallState,
     InstallStep,
     RemoveFile,
     Systemctl,
+    Unmount,
     WriteFile,
     describe_step,
     list_skipped_settings,
@@ -31,6 +34,7 @@ from agent.core.installation import (
     render_unit,
 )
 from agent.startup.config import read_config
+from api.data_root import JSON_LOGS_MARKER
 from api.errors import InvalidArgument
 from client.command import Command
 
@@ -43,7 +47,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--replace-docker",
         action="store_true",
-        help="stop Docker's daemon and serve /run/docker.sock; Docker's data is not touched",
+        help="stop Docker's daemon, serve its socket and paths; Docker's data is not changed",
     )
     parser.add_argument(
         "--restore-docker", action="store_true", help="give /run/docker.sock back to Docker"
@@ -96,6 +100,8 @@ def _inspect_system(root: Path, *, replace_docker: bool) -> InstallState:
     ]
     return InstallState(
         has_packaged_unit=any((root / path).exists() for path in PACKAGED_UNIT_PATHS),
+        has_drop_in=(root / DROP_IN_PATH).exists(),
+        has_mounted_logs=os.path.exists(root / DOCKER_CONTAINERS_PATH / JSON_LOGS_MARKER),
         docker_units=units,
         is_docker_socket_linked=(root / DOCKER_SOCKET_PATH).is_symlink(),
         configuration=_read_valid_config(root / CONFIG_PATH) if replace_docker else None,
@@ -138,6 +144,8 @@ def _execute(step: InstallStep, root: Path) -> None:
             path.symlink_to(step.target)
         case RemoveFile():
             (root / step.path).unlink(missing_ok=True)
+        case Unmount():
+            subprocess.run(["umount", "--lazy", root / step.path], check=True)
         case Systemctl():
             _run_systemctl(step.arguments)
 

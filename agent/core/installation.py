@@ -8,6 +8,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from api.data_root import DOCKER_PATHS_VARIABLE
+
 UNIT_PATH = "etc/systemd/system/skep.service"
 PACKAGED_UNIT_PATHS = ("lib/systemd/system/skep.service", "usr/lib/systemd/system/skep.service")
 CONFIG_PATH = "etc/skep/daemon.json"
@@ -15,9 +17,20 @@ DOCKER_CONFIG_PATH = "etc/docker/daemon.json"
 SOCKET_PATH = "run/skep.sock"
 DOCKER_SOCKET_PATH = "run/docker.sock"
 TMPFILES_CONF_PATH = "etc/tmpfiles.d/skep-docker-socket.conf"
+DROP_IN_PATH = "etc/systemd/system/skep.service.d/docker-paths.conf"
+DOCKER_CONTAINERS_PATH = "var/lib/docker/containers"
 DOCKER_UNITS = ("docker.socket", "docker.service")
 # The content of packaging/deb/daemon.json. A file that still has it was not edited by the user.
 _PACKAGED_CONFIGURATION = {"log-opts": {"max-size": "100m", "max-file": "3"}}
+# A variable leaves the user's daemon.json alone, and an older release ignores it.
+_DROP_IN = f"""\
+[Unit]
+# A log shipper that starts before the logs are mounted may forget its positions.
+Before=alloy.service filebeat.service fluent-bit.service promtail.service vector.service
+
+[Service]
+Environment={DOCKER_PATHS_VARIABLE}=1
+"""
 
 _SEPARATE_FILES_REASON = "Skep has its own files"
 _SEPARATE_BRIDGE_REASON = (
@@ -54,13 +67,20 @@ class RemoveFile:
 
 
 @dataclass(frozen=True, slots=True)
+class Unmount:
+    """Detach a mount."""
+
+    path: str
+
+
+@dataclass(frozen=True, slots=True)
 class Systemctl:
     """Call systemctl."""
 
     arguments: tuple[str, ...]
 
 
-InstallStep = WriteFile | CreateSymlink | RemoveFile | Systemctl
+InstallStep = WriteFile | CreateSymlink | RemoveFile | Unmount | Systemctl
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,11 +88,14 @@ class InstallState:
     """The state of the system before the installation.
 
     `is_docker_socket_linked` means that Docker's socket is a symlink to Skep's. `configuration` and
-    `docker_configuration` are the parsed daemon.json files, None if missing.
+    `docker_configuration` are the parsed daemon.json files, None if missing. `has_mounted_logs`
+    means that Skep's JSON logs cover Docker's directory of containers.
     """
 
     has_packaged_unit: bool = False
     is_docker_socket_linked: bool = False
+    has_drop_in: bool = False
+    has_mounted_logs: bool = False
     docker_units: Sequence[str] = ()
     configuration: Mapping[str, Any] | None = None
     docker_configuration: Mapping[str, Any] | None = None
@@ -92,7 +115,8 @@ def plan_install(
         if state.docker_configuration and not _has_custom_configuration(state):
             merged = _merge_configuration(state.configuration or {}, state.docker_configuration)
             steps.append(WriteFile(CONFIG_PATH, merged))
-            start_steps.append(Systemctl(("restart", "skep.service")))
+        steps.append(WriteFile(DROP_IN_PATH, _DROP_IN))
+        start_steps.append(Systemctl(("restart", "skep.service")))
         steps.append(
             WriteFile(TMPFILES_CONF_PATH, f"L+ /{DOCKER_SOCKET_PATH} - - - - /{SOCKET_PATH}\n")
         )
@@ -129,8 +153,14 @@ def plan_restore_docker(state: InstallState) -> list[InstallStep]:
     steps: list[InstallStep] = [RemoveFile(TMPFILES_CONF_PATH)]
     if state.is_docker_socket_linked:
         steps.append(RemoveFile(DOCKER_SOCKET_PATH))
+    if state.has_drop_in:
+        steps += RemoveFile(DROP_IN_PATH), Systemctl(("daemon-reload",))
+    if state.has_mounted_logs:
+        steps.append(Unmount(DOCKER_CONTAINERS_PATH))
     if state.docker_units:
         steps.append(Systemctl(("enable", "--now", *state.docker_units)))
+    if state.has_drop_in:  # last, so that a failure does not keep Docker down
+        steps.append(Systemctl(("try-restart", "skep.service")))
     return steps
 
 
@@ -143,6 +173,8 @@ def describe_step(step: InstallStep) -> str:
             return f"link /{step.path} to {step.target}"
         case RemoveFile():
             return f"remove /{step.path}"
+        case Unmount():
+            return f"unmount /{step.path}"
         case Systemctl():
             return f"systemctl {' '.join(step.arguments)}"
 

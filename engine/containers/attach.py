@@ -66,7 +66,7 @@ async def attach(env: ContainersEnv, ref: str, query: AttachQuery) -> AttachSess
     if record.state.status is Status.RESTARTING:
         raise Conflict(f"container {record.id} is restarting, wait until the container is running")
     if query.logs:
-        check_readable(env, record)
+        await check_readable(env, record)
     tty = record.config.Tty
     streams = StreamConfig(
         stdin=query.stdin and query.stream and record.config.OpenStdin,

@@ -14,6 +14,7 @@ from msgspec import Struct
 from api.types.containers import ContainerSummary
 from engine.containers.recent_exits import RecentExits
 from engine.containers.record import ContainerRecord
+from engine.ports.log_delivery import LogConnection
 from engine.ports.runtime import MonitoredProcess, MonitorStream
 from engine.ports.stats import Counters, StatsFiles, StatsTarget
 from process.notifier import ValueNotifier
@@ -43,6 +44,22 @@ class LogSender(Protocol):
         """Wait until the log is sent or the server proves unreachable; then stop."""
 
 
+class JsonLogs(Protocol):
+    """Copies logs to Docker's JSON files; see `engine.docker_files`."""
+
+    def get_path(self, record: ContainerRecord) -> str:
+        """Return the path of a container's JSON log; "" for other log drivers."""
+
+    def update(self, record: ContainerRecord) -> None:
+        """Bring a container's files up to date in the background, until it has exited."""
+
+    async def catch_up(self, container_id: str) -> None:
+        """Wait, for a limited time, until the rotated files of the CRI log are copied."""
+
+    async def remove(self, container_id: str) -> None:
+        """Write an exited container's last lines, then delete its files."""
+
+
 @dataclass(slots=True)
 class LiveContainer:
     """The in-memory state of one container.
@@ -57,6 +74,7 @@ class LiveContainer:
     restart_task:      the pending start under a restart policy.
     health_task:       runs health checks while the container runs.
     log_sender:        forwards the log to the server of a remote log driver.
+    log_connection:    the stream to a log plugin, from before the start until `log_sender` has it.
     stop_requested:    the user stopped the container, so the restart policy does not apply.
     skip_auto_remove:  AutoRemove does not apply to this exit (`docker restart`).
     expects_inspect:   a client has requested the log and will inspect next; see `RecentExit`.
@@ -76,6 +94,7 @@ class LiveContainer:
     restart_task: asyncio.Task[None] | None = None
     health_task: asyncio.Task[None] | None = None
     log_sender: LogSender | None = None
+    log_connection: LogConnection | None = None
     stop_requested: bool = False
     skip_auto_remove: bool = False
     expects_inspect: bool = False
@@ -144,6 +163,7 @@ class LiveContainers:
         self.summaries: dict[str, CachedSummary] = {}
         self.stats_collector = StatsCollector()
         self.recent_exits = RecentExits()
+        self.json_logs: JsonLogs | None = None
         self.is_closing = False
 
     def get_or_create(self, container_id: str) -> LiveContainer:

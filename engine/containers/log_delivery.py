@@ -1,4 +1,4 @@
-"""Forward a container's log to the server of a remote log driver (syslog, fluentd, gelf, journald).
+"""Forward a container's log to a log server (syslog, fluentd, gelf, journald) or to a plugin.
 
 The container's monitor (conmon) always writes the log to a file. This module tails that file, and
 saves a checkpoint that records how much was sent. A container therefore never blocks on a log
@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -18,15 +19,22 @@ import structlog
 from msgspec import Struct
 
 from api.errors import SkepError, Unavailable
+from api.types.containers import LogConfig
 from engine.containers.env import ContainersEnv
 from engine.containers.log_source import build_log_source
 from engine.containers.record import ContainerRecord
 from engine.core.logs.line_reader import BufferedOutput, LineReader, LogLine
 from engine.core.logs.log_drivers import REMOTE_DRIVERS, LineEncoder
-from engine.core.logs.log_server import LogServer
-from engine.ports.log_delivery import LogConnection, LogDelivery
+from engine.core.logs.log_options import is_plugin_driver
+from engine.core.logs.log_source import LogSource
+from engine.ports.log_delivery import LogConnection, LogDelivery, LogDestination
 from engine.ports.logs import FilePosition, LogCursor
 from process.backoff import Backoff
+from process.lazy_imports import lazy_imports, load
+from process.tasks import run_to_completion
+
+with lazy_imports():
+    from engine.containers import log_plugins
 
 log = structlog.get_logger(__name__)
 
@@ -50,28 +58,62 @@ class _Checkpoint(Struct, frozen=True, array_like=True):
     buffered: BufferedOutput
 
 
-async def check_log_server(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Check the connection to the log server before a start. Errors: LogServerUnreachable."""
-    servers = _get_log_servers(record)
-    if not servers or servers[0].is_optional:
+async def check_log_driver(env: ContainersEnv, driver: str) -> None:
+    """Require a built-in log driver or a plugin. Errors: InvalidArgument, PluginUnavailable."""
+    if is_plugin_driver(driver):
+        await load(log_plugins)
+        await log_plugins.check_plugin(env, driver)
+
+
+@asynccontextmanager
+async def prepare_delivery(env: ContainersEnv, record: ContainerRecord) -> AsyncIterator[None]:
+    """Reach the log server or plugin, before the block starts the container.
+
+    A plugin sees one stream for each run, so its connection is kept for the forwarder.
+    Errors:  LogServerUnreachable.
+    """
+    config, live = record.host_config.LogConfig, env.live.get_or_create(record.id)
+    if config.Type in REMOTE_DRIVERS:
+        server = _ServerDestination(env.log_delivery, config)
+        if not server.is_optional:
+            (await _connect_before_start(server)).close()
+    if not is_plugin_driver(config.Type) or live.log_sender is not None:
+        yield
         return
+    destination = _create_destination(env, record)
+    destination.acquire()
     try:
-        connection = await env.log_delivery.connect(servers)
+        live.log_connection = await _connect_before_start(destination)
+        yield
+    finally:
+        if live.log_connection is not None:
+            live.log_connection.close()
+            live.log_connection = None
+        if live.log_sender is None:
+            await run_to_completion(destination.release())
+
+
+async def _connect_before_start(destination: LogDestination) -> LogConnection:
+    try:
+        return await destination.connect()
     except Unavailable as error:
         raise LogServerUnreachable(error.message) from error
-    connection.close()
 
 
 def start_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
     """Send the container's log in the background until it has exited and everything is sent.
 
-    Does nothing for drivers without a server. A delivery that is still running is reused.
+    This includes the copy in Docker's JSON format. A delivery that is still running is reused.
     """
-    if not _get_log_servers(record):
+    if env.live.json_logs is not None:
+        env.live.json_logs.update(record)
+    driver = record.host_config.LogConfig.Type
+    if driver not in REMOTE_DRIVERS and not is_plugin_driver(driver):
         return
     live = env.live.get_or_create(record.id)
     if live.log_sender is None:
-        live.log_sender = LogForwarder(env, record)
+        live.log_sender = LogForwarder(env, record, live.log_connection)
+        live.log_connection = None
     else:
         live.log_sender.recheck()
 
@@ -83,28 +125,54 @@ async def finish_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
     if live.log_sender is not None:
         await live.log_sender.finish()
         live.log_sender = None
+    if env.live.json_logs is not None:
+        await env.live.json_logs.remove(record.id)
 
 
-def _get_log_servers(record: ContainerRecord) -> tuple[LogServer, ...]:
+def _create_destination(env: ContainersEnv, record: ContainerRecord) -> LogDestination:
     config = record.host_config.LogConfig
-    return (
-        REMOTE_DRIVERS[config.Type].list_servers(config.Config or {})
-        if config.Type in REMOTE_DRIVERS
-        else ()
-    )
+    if is_plugin_driver(config.Type):
+        return log_plugins.create_destination(env, record)
+    return _ServerDestination(env.log_delivery, config)
+
+
+class _ServerDestination:
+    """Implements `LogDestination` for the built-in remote drivers."""
+
+    def __init__(self, delivery: LogDelivery, config: LogConfig) -> None:
+        self._delivery = delivery
+        self._driver = REMOTE_DRIVERS[config.Type]
+        self._options = config.Config or {}
+        self._servers = self._driver.list_servers(self._options)
+        self.is_optional = self._servers[0].is_optional
+
+    def create_encoder(self, source: LogSource) -> LineEncoder:
+        return self._driver.create_encoder(source, self._options)
+
+    def acquire(self) -> None:
+        """Do nothing: a server does not track its users."""
+
+    async def connect(self) -> LogConnection:
+        return await self._delivery.connect(self._servers)
+
+    async def release(self) -> None:
+        """Do nothing: the closed connection ends the log."""
 
 
 class LogForwarder:
     """Sends the log of one container, and stops when no more output can arrive."""
 
-    def __init__(self, env: ContainersEnv, record: ContainerRecord) -> None:
+    def __init__(
+        self, env: ContainersEnv, record: ContainerRecord, connection: LogConnection | None
+    ) -> None:
         self._env = env
         self._record = record
         self._delivery: LogDelivery = env.log_delivery
         self._path = Path(record.log_path)
         self._outbox: deque[bytes] = deque()
         self._reader = LineReader()
-        self._connection: LogConnection | None = None
+        self._destination = _create_destination(env, record)
+        self._connection = connection
         self._unreachable = asyncio.Event()
         self._may_grow = False
         self._task = env.live.spawn(self._run(), f"log:{record.id}")
@@ -131,20 +199,26 @@ class LogForwarder:
         cursor = await self._env.logs.open(self._path, follow=False)
         try:
             await self._resume(cursor)
-            encode = self._create_encoder()
-            while await self._send_next(cursor, encode):
-                pass
+            await self._send_all(cursor)
+            while self._may_grow:  # the container has restarted during the release
+                await self._send_all(cursor)
         finally:
             cursor.close()
             self._disconnect()
             # From here on, a container start creates a new forwarder.
             self._env.live.get_or_create(self._record.id).log_sender = None
 
-    def _create_encoder(self) -> LineEncoder:
-        config = self._record.host_config.LogConfig
-        return REMOTE_DRIVERS[config.Type].create_encoder(
-            build_log_source(self._env, self._record), config.Config or {}
-        )
+    async def _send_all(self, cursor: LogCursor) -> None:
+        encode = self._destination.create_encoder(build_log_source(self._env, self._record))
+        self._destination.acquire()
+        try:
+            while await self._send_next(cursor, encode):
+                pass
+        finally:
+            # A plugin must not delay the daemon's shutdown; the next daemon stops the stream.
+            if not self._env.live.is_closing:
+                await self._destination.release()
+            self._disconnect()
 
     async def _resume(self, cursor: LogCursor) -> None:
         """Seek to the checkpoint of an earlier delivery of this log."""
@@ -207,7 +281,7 @@ class LogForwarder:
         while self._outbox:
             try:
                 if self._connection is None:
-                    self._connection = await self._delivery.connect(_get_log_servers(self._record))
+                    self._connection = await self._destination.connect()
                 await self._connection.send(self._outbox)
             except Unavailable as error:
                 self._disconnect()

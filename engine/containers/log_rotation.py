@@ -63,10 +63,12 @@ async def run_rotation_loop(
     path = Path(record.log_path)
     while True:
         try:
-            await _resume_interrupted_rotation(env, path, rotation, monitored)
+            await _resume_interrupted_rotation(env, path, monitored)
             while True:
+                await _prune(env, record, rotation)
                 await _wait_for_limit(env, path, rotation)
-                await _rotate(env, path, rotation, monitored)
+                await env.log_rotator.rotate(path)
+                await _reopen(env, path, monitored)
         except SkepError as error:
             log.warning("log.not_rotated", container_id=record.id, reason=error.message)
             await env.clock.sleep(_RETRY_DELAY_S)
@@ -89,14 +91,6 @@ async def _wait_for_limit(env: ContainersEnv, path: Path, rotation: Rotation) ->
         )
 
 
-async def _rotate(
-    env: ContainersEnv, path: Path, rotation: Rotation, monitored: MonitoredProcess
-) -> None:
-    await env.log_rotator.rotate(path)
-    await _reopen(env, path, monitored)
-    await _prune(env, path, rotation)
-
-
 async def _reopen(env: ContainersEnv, path: Path, monitored: MonitoredProcess) -> None:
     """Make the monitor open a new log file; this may be slow on a busy host."""
     env.monitor.reopen_log(monitored.directory)
@@ -110,15 +104,17 @@ async def _wait_until_reopened(env: ContainersEnv, path: Path) -> None:
         await env.clock.sleep(_REOPEN_POLL_S)
 
 
-async def _prune(env: ContainersEnv, path: Path, rotation: Rotation) -> None:
-    rotator = env.log_rotator
+async def _prune(env: ContainersEnv, record: ContainerRecord, rotation: Rotation) -> None:
+    rotator, path = env.log_rotator, Path(record.log_path)
     # The monitor writes to the renamed file until it has opened the new one.
     if not await rotator.is_reopen_pending(path):
+        if env.live.json_logs is not None:
+            await env.live.json_logs.catch_up(record.id)
         await rotator.prune(path, rotation.max_files - 1, compress=rotation.compress)
 
 
 async def _resume_interrupted_rotation(
-    env: ContainersEnv, path: Path, rotation: Rotation, monitored: MonitoredProcess
+    env: ContainersEnv, path: Path, monitored: MonitoredProcess
 ) -> None:
     """Finish a rotation that an earlier daemon started.
 
@@ -134,4 +130,3 @@ async def _resume_interrupted_rotation(
         await env.clock.sleep(_COMMAND_DELAY_S)
         if await rotator.is_reopen_pending(path):
             await _reopen(env, path, monitored)
-    await _prune(env, path, rotation)

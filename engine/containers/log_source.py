@@ -19,6 +19,12 @@ log = structlog.get_logger(__name__)
 _DEFAULT_TAG = "{{.ID}}"
 
 
+def get_log_path(env: ContainersEnv, record: ContainerRecord) -> str:
+    """Return a container's `LogPath`: its JSON log if it has one, or else its CRI log."""
+    json_logs = env.live.json_logs
+    return (json_logs.get_path(record) if json_logs else "") or record.log_path
+
+
 def render_tag(env: ContainersEnv, record: ContainerRecord, default: str = "") -> str:
     """Expand the template of the log option `tag`. Errors: InvalidTag."""
     options = record.host_config.LogConfig.Config or {}
@@ -38,7 +44,7 @@ def render_tag(env: ContainersEnv, record: ContainerRecord, default: str = "") -
         labels=labels,
         extra=extra_attributes(options, labels, variables),
         options=options,
-        log_path=record.log_path,
+        log_path=get_log_path(env, record),
         hostname=env.files.hostname(),
     )
     return expand_tag(template, context)

@@ -15,10 +15,14 @@ from engine.containers.env import ContainersEnv
 from engine.containers.log_source import render_tag_or_id
 from engine.containers.record import ContainerRecord
 from engine.core.logs.log_details import format_log_details
-from engine.core.logs.log_options import is_readable
+from engine.core.logs.log_options import is_plugin_driver, is_readable
 from engine.core.logs.log_renderer import LogQuery, LogRenderer
 from engine.ports.logs import LogCursor
+from process.lazy_imports import lazy_imports
 from process.notifier import ValueNotifier
+
+with lazy_imports():
+    from engine.containers import log_plugins
 
 _SECOND_NS = 1_000_000_000
 
@@ -42,7 +46,7 @@ async def logs(
     record = resolve_for_logs(env, ref)
     if not (query.stdout or query.stderr):
         raise InvalidArgument("Bad parameters: you must choose at least one stream")
-    check_readable(env, record)
+    await check_readable(env, record)
     # Clients inspect the container next, to learn whether the log is multiplexed.
     (
         env.live.recent_exits.find(record.id) or env.live.get_or_create(record.id)
@@ -67,11 +71,14 @@ def build_details_prefix(env: ContainersEnv, record: ContainerRecord) -> bytes:
     )
 
 
-def check_readable(env: ContainersEnv, record: ContainerRecord) -> None:
+async def check_readable(env: ContainersEnv, record: ContainerRecord) -> None:
     """Raise LogsUnreadable for a container whose log driver does not support reading."""
     log_config = record.host_config.LogConfig
     driver = log_config.Type or env.settings.current.log_driver
-    if not record.log_path or not is_readable(replace(log_config, Type=driver)):
+    if record.log_path and is_readable(replace(log_config, Type=driver)):
+        return
+    # As in Docker, `cache-disabled` does not affect a plugin that can read logs.
+    if not (is_plugin_driver(driver) and await log_plugins.is_plugin_readable(env, driver)):
         raise LogsUnreadable
 
 

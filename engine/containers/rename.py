@@ -39,6 +39,8 @@ async def rename(env: ContainersEnv, ref: str, name: str) -> None:
             env.store.release_name(name, record.id)
             raise
         env.store.release_name(old_name, record.id)
+        if env.live.json_logs is not None:
+            env.live.json_logs.update(env.store.get(record.id))
         await _rename_in_cluster(env, env.store.get(record.id))
     await _update_links(env, old_name, name)
     publish_event(env, env.store.get(record.id), "rename", oldName=f"/{old_name}")

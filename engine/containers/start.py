@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import nullcontext
 
 from api.errors import SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.launch import launch
-from engine.containers.log_delivery import check_log_server
+from engine.containers.log_delivery import prepare_delivery
 from engine.containers.removal import auto_remove
 from engine.containers.supervise import supervise
 from engine.core.containers.container_state import LifecycleEvent, next_status
@@ -31,9 +32,8 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
         next_status(record.state.status, LifecycleEvent.START, record.id)
         _reset_restart_state(env, record.id)
         try:
-            if needs_log_server:
-                await check_log_server(env, record)
-            await launch(env, record, supervise)
+            async with prepare_delivery(env, record) if needs_log_server else nullcontext():
+                await launch(env, record, supervise)
         except (SkepError, asyncio.CancelledError):
             # A container whose process runs is removed after its exit.
             if record.host_config.AutoRemove and live.monitored is None:

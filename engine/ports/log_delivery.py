@@ -8,7 +8,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol
 
+from engine.core.logs.log_drivers import LineEncoder
 from engine.core.logs.log_server import LogServer
+from engine.core.logs.log_source import LogSource
 
 
 class LogConnection(Protocol):
@@ -23,6 +25,22 @@ class LogConnection(Protocol):
 
     def close(self) -> None:
         """Close the connection; messages that were already sent still arrive."""
+
+
+class LogDestination(Protocol):
+    """The receiver of one container's log: the servers of a remote driver, or a plugin."""
+
+    def create_encoder(self, source: LogSource) -> LineEncoder:
+        """Return the function that converts a line to messages."""
+
+    def acquire(self) -> None:
+        """Mark the destination as used."""
+
+    async def connect(self) -> LogConnection:
+        """Open a new connection. Errors: Unavailable."""
+
+    async def release(self) -> None:
+        """Report the end of the log, and undo `acquire`. Failures are logged."""
 
 
 class LogDelivery(Protocol):

@@ -47,7 +47,7 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     spec = replace(saved.spec, Labels=changeset.with_namespace(saved.spec.Labels))
     spec = normalize_spec(with_newest_contents(tx, spec))
     stored = [] if service is None else [*filter(None, (service.spec, service.previous_spec))]
-    changeset.warn("service", spec.Name, check_service_spec(spec, stored))
+    changeset.warn("service", spec.Name, check_service_spec(spec, stored, tx.nodes))
     if feature := find_missing_feature(WriteRequest("", spec, next(iter(stored), None)), tx.schema):
         raise FeatureUnavailable(feature)
     if service is None:

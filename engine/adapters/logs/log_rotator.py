@@ -18,7 +18,7 @@ from typing import TypeVar
 
 from api.errors import Internal
 from engine.adapters.logs.log_growth import LogWriteWatcher
-from engine.adapters.logs.log_segments import compress, list_rotated_files
+from engine.adapters.logs.log_segments import compress, list_rotated_files, shift_files
 
 T = TypeVar("T")
 
@@ -72,11 +72,7 @@ class DiskLogRotator:
             os.close(
                 os.open(_temporary_path(path), os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, _LOG_MODE)
             )
-            rotated = list_rotated_files(path)
-            first_free = next(n for n in range(1, len(rotated) + 2) if n not in rotated)
-            for number in range(first_free - 1, 0, -1):
-                rotated[number].rename(_numbered_path(path, rotated[number], number + 1))
-            path.rename(path.with_name(f"{path.name}.1"))
+            shift_files(path)
 
     def _prune(self, path: Path, keep: int, *, should_compress: bool) -> None:
         if path.exists():
@@ -119,11 +115,6 @@ def _temporary_path(path: Path) -> Path:
 
 def _is_reopen_pending(path: Path) -> bool:
     return _temporary_path(path).exists() and not path.exists()
-
-
-def _numbered_path(path: Path, rotated: Path, number: int) -> Path:
-    suffix = ".gz" if rotated.suffix == ".gz" else ""
-    return path.with_name(f"{path.name}.{number}{suffix}")
 
 
 def _get_size(path: Path) -> int:

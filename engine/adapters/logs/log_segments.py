@@ -80,6 +80,16 @@ def list_rotated_files(path: Path) -> dict[int, Path]:
     return by_number
 
 
+def shift_files(path: Path) -> None:
+    """Rename `X.1` to `X.2` and so on, up to the first free number, then `X` to `X.1`."""
+    rotated = list_rotated_files(path)
+    first_free = next(n for n in range(1, len(rotated) + 2) if n not in rotated)
+    for number in range(first_free - 1, 0, -1):
+        suffix = ".gz" if rotated[number].suffix == ".gz" else ""
+        rotated[number].rename(path.with_name(f"{path.name}.{number + 1}{suffix}"))
+    path.rename(path.with_name(f"{path.name}.1"))
+
+
 def open_segments(path: Path) -> list[Segment]:
     """Open all files of a log, oldest first."""
     rotated = list_rotated_files(path)

@@ -10,6 +10,9 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from api.errors import InvalidArgument
+from engine.core.timestamps import parse_timestamp
+
 MAX_LINE_BYTES = 16 << 10
 
 # Byte positions in a record: `2024-01-01T00:00:00.000000000+00:00 stdout F text`.
@@ -68,6 +71,10 @@ class LineReader:
             self._incomplete, self._partial.get(b"stdout"), self._partial.get(b"stderr")
         )
 
+    def has_partial_line(self, stream: bytes) -> bool:
+        """Return whether the stream's next record continues a line."""
+        return stream in self._partial
+
     def feed(self, block: bytes) -> list[LogLine]:
         """Return the lines that this block completes. Malformed records are skipped."""
         *records, self._incomplete = (self._incomplete + block).split(b"\n")
@@ -108,3 +115,11 @@ class LineReader:
         else:
             self._partial[stream] = PartialLine(line.timestamp, text, sent_count)
         return lines
+
+
+def parse_record_time(timestamp: bytes) -> int:
+    """Return a record's time in nanoseconds since the epoch; 0 if the record is damaged."""
+    try:
+        return parse_timestamp(timestamp.decode(errors="replace"))
+    except InvalidArgument:
+        return 0

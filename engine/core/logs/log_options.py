@@ -52,25 +52,26 @@ class InvalidLogOption(InvalidArgument):
         super().__init__(f"failed to initialize logging driver: {reason}")
 
 
+def is_plugin_driver(driver: str) -> bool:
+    """Return whether only a plugin can provide a log driver."""
+    return bool(driver) and driver not in _OPTIONS
+
+
 def check_log_config(config: LogConfig) -> None:
-    """Reject unknown drivers, unknown options and invalid values.
+    """Reject unknown options and invalid values. A plugin checks its own options at the start.
 
     Errors:  InvalidArgument.
     """
     driver, options = config.Type, config.Config or {}
-    if driver in _UNSUPPORTED_DRIVERS:
+    if not driver or driver in _UNSUPPORTED_DRIVERS:
         raise InvalidArgument(f"logger: no log driver named '{driver}' is registered")
-    if driver not in _OPTIONS:
-        raise InvalidArgument(
-            f'error looking up logging plugin {driver}: plugin "{driver}" not found'
-        )
     _check_mode(options)
     for key in options:
-        if key not in _OPTIONS[driver]:
+        if driver in _OPTIONS and key not in _OPTIONS[driver]:
             raise InvalidArgument(_unknown_option_message(key, driver))
     if driver in REMOTE_DRIVERS:
         REMOTE_DRIVERS[driver].check_options(options)
-        is_readable(config)  # validates `cache-disabled`
+    is_readable(config)  # validates `cache-disabled`
     parse_rotation(config)
     for key in ("labels-regex", "env-regex"):
         _check_pattern(options.get(key, ""))
@@ -88,9 +89,9 @@ def parse_rotation(config: LogConfig) -> Rotation | None:
             return _parse_json_file_rotation(options)
         case "local":
             return _parse_local_rotation(options)
-        case driver if driver in REMOTE_DRIVERS:
+        case driver if _has_cache(driver):
             return _parse_local_rotation(
-                {key.removeprefix("cache-"): value for key, value in options.items()}
+                {key.removeprefix("cache-"): options[key] for key in _CACHE_OPTIONS & set(options)}
             )
         case _:
             return None
@@ -98,13 +99,17 @@ def parse_rotation(config: LogConfig) -> Rotation | None:
 
 def is_readable(config: LogConfig) -> bool:
     """Return whether `docker logs` reads the log of this driver. Errors: InvalidArgument."""
-    if config.Type not in REMOTE_DRIVERS:
+    if not _has_cache(config.Type):
         return config.Type != "none"
     text = (config.Config or {}).get("cache-disabled", "")
     is_disabled = parse_bool(text or "false")
     if is_disabled is None:
         raise InvalidArgument(f"invalid value for option cache-disabled: {text}")
     return not is_disabled
+
+
+def _has_cache(driver: str) -> bool:
+    return driver in REMOTE_DRIVERS or is_plugin_driver(driver)
 
 
 def _parse_json_file_rotation(options: Mapping[str, str]) -> Rotation | None:

@@ -48,7 +48,7 @@ async def create_service(
     spec = normalize_spec(
         replace(spec, Name=spec.Name or f"service-{service_id[:_GENERATED_NAME_ID_LENGTH]}")
     )
-    warnings = check_service_spec(spec)
+    warnings = check_service_spec(spec, nodes=env.store.view().nodes)
     check_content_rights(env, spec)
     image = await admit_image(env, ImageChange(spec, registry_auth))
     spec = image.pin(spec)

@@ -81,7 +81,7 @@ async def update_service(
     sent = _restore_hidden_values(env, ref, version, spec)
     spec = normalize_spec(sent)
     matches = env.store.view().services.lookup(ref)
-    warnings = check_service_spec(spec, _list_stored_specs(matches))
+    warnings = check_service_spec(spec, _list_stored_specs(matches), env.store.view().nodes)
     is_found = len(matches) == 1 and not matches[0].is_removed
     current = matches[0] if is_found else await find_current_service(env, ref)
     auth = _select_registry_auth(current, registry_auth)

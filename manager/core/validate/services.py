@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
-from api.data_root import data_root_hint
+from api.data_root import DOCKER_PATHS_PLUGIN, data_root_hint, has_counterpart
 from api.errors import InvalidArgument
 from api.templates.limits import Budget
+from api.types.nodes import PluginDescription
 from api.types.services import FailureAction, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder
+from manager.core.objects.node import Node
 from manager.core.service_spec import REPLICA_LIMIT
 from manager.core.validate.containers import SAMPLE_CONTEXT
 from manager.core.validate.endpoints import check_endpoint_spec
@@ -20,7 +22,9 @@ from manager.core.validate.storable import check_storable
 from manager.core.validate.tasks import check_task_spec
 
 
-def check_service_spec(spec: ServiceSpec, stored: Sequence[ServiceSpec] = ()) -> list[str]:
+def check_service_spec(
+    spec: ServiceSpec, stored: Sequence[ServiceSpec] = (), nodes: Iterable[Node] = ()
+) -> list[str]:
     """Reject a service that could never run; return warnings.
 
     stored: the service's stored specs, which an older release may have validated less strictly.
@@ -39,15 +43,27 @@ def check_service_spec(spec: ServiceSpec, stored: Sequence[ServiceSpec] = ()) ->
         _check_update(spec.UpdateConfig)
     _check_update(spec.RollbackConfig)
     check_endpoint_spec(spec.EndpointSpec)
-    return [*check_service_labels(spec, stored), *_mount_warnings(spec)]
+    return [*check_service_labels(spec, stored), *_mount_warnings(spec, nodes)]
 
 
-def _mount_warnings(spec: ServiceSpec) -> list[str]:
-    """Warn about bind mounts of Docker's data root, assuming that it is at its default path."""
+def _mount_warnings(spec: ServiceSpec, nodes: Iterable[Node]) -> list[str]:
+    """Warn about bind mounts of Docker's data root, unless all nodes redirect them.
+
+    The warning assumes that Skep's data root is at its default path.
+    """
     container = spec.TaskTemplate.ContainerSpec
     mounts = container.Mounts if container is not None else []
-    hints = (data_root_hint(mount.Source or "") for mount in mounts if mount.Type == "bind")
-    return [hint for hint in hints if hint]
+    sources = [mount.Source or "" for mount in mounts if mount.Type == "bind"]
+    if any(map(has_counterpart, sources)) and _has_docker_paths_everywhere(nodes):
+        sources = [source for source in sources if not has_counterpart(source)]
+    return [hint for hint in map(data_root_hint, sources) if hint]
+
+
+def _has_docker_paths_everywhere(nodes: Iterable[Node]) -> bool:
+    plugin = PluginDescription(*DOCKER_PATHS_PLUGIN)
+    # Standalone managers have no engine, and so no plugins.
+    engines = [plugins for node in nodes if (plugins := node.description.Engine.Plugins)]
+    return bool(engines) and all(plugin in plugins for plugins in engines)
 
 
 def _get_templated_fields(spec: ServiceSpec) -> object:

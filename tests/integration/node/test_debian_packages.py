@@ -154,6 +154,7 @@ def test_dockers_socket_and_configuration_are_taken_over(machine: SystemdMachine
 
     assert "[from=docker]" == _docker(machine, "info", "-f", "{{.Labels}}")
     assert "/run/skep.sock\n" == machine.run("realpath", "/var/run/docker.sock")
+    assert machine.run("findmnt", "-no", "OPTIONS", "/var/lib/docker/containers").startswith("ro,")
 
 
 def test_purge_removes_everything_but_the_data(machine: SystemdMachine) -> None:
@@ -167,6 +168,7 @@ def test_purge_removes_everything_but_the_data(machine: SystemdMachine) -> None:
     assert ["1: lo"] == [link[:5] for link in links]
     assert not [*(machine.mounted_root / "run").glob("skep*")]
     assert not (machine.root / "usr/lib/skep").exists()
+    assert machine.run("findmnt", "/var/lib/docker/containers", check=False) == ""
     assert (machine.root / "var/lib/skep/engine.db").exists()
 
 

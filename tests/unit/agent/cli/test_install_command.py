@@ -42,7 +42,10 @@ def test_docker_is_replaced_and_restored(system: Path) -> None:
         "disable --now docker.service",
         "daemon-reload",
         "enable --now skep.service",
+        "restart skep.service",
+        "daemon-reload",
         "enable --now docker.service",
+        "try-restart skep.service",
     ] == (system / "systemctl.log").read_text().splitlines()
 
 

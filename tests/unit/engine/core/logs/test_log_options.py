@@ -49,7 +49,7 @@ def test_rotation_limits_match_docker(
         ("syslog", {"syslog-address": "x"}, "syslog-address should be in form proto://address"),
         ("gelf", {"gelf-address": "udp://h:1", "x": ""}, 'unknown log opt "x" for gelf log driver'),
         ("journald", {"cache-disabled": "x"}, "invalid value for option cache-disabled: x"),
-        ("foo", {}, 'error looking up logging plugin foo: plugin "foo" not found'),
+        ("plugin", {"cache-max-size": "big"}, "invalid value for max-size: big"),
         ("json-file", {"max-size": "-1"}, "invalid size: '-1'"),
         ("json-file", {"max-size": "0"}, "max-size must be a positive number"),
         ("json-file", {"max-file": "x"}, 'strconv.Atoi: parsing "x": invalid syntax'),

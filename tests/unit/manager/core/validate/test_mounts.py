@@ -6,8 +6,10 @@ import pytest
 
 from api.types.container_spec import ContainerSpec
 from api.types.containers import Mount
+from api.types.nodes import EngineDescription, NodeDescription, PluginDescription
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec
+from manager.core.objects.node import Node
 from manager.core.validate.services import check_service_spec
 
 
@@ -28,3 +30,13 @@ def test_mount_of_dockers_data_root_names_path_to_write(source: str, advice: lis
     )
 
     assert [warning.rpartition(": ")[2] for warning in warnings] == advice
+
+
+@pytest.mark.parametrize(("kinds", "count"), [(["Paths", "Paths"], 0), (["Paths", "Log"], 1)])
+def test_warning_ends_when_all_nodes_have_docker_paths(kinds: list[str], count: int) -> None:
+    mount = Mount(Type="bind", Source="/var/lib/docker", Target="/x")
+    task = TaskSpec(ContainerSpec=ContainerSpec(Image="a", Mounts=[mount]))
+    engines = [EngineDescription(Plugins=[PluginDescription(kind, "docker")]) for kind in kinds]
+    nodes = [Node(id="n", description=NodeDescription(Engine=engine)) for engine in engines]
+
+    assert len(check_service_spec(ServiceSpec(Name="a", TaskTemplate=task), nodes=nodes)) == count

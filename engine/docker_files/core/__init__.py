@@ -1,0 +1,1 @@
+"""Conversions to Docker's file formats and paths, without I/O."""

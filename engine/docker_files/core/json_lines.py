@@ -1,0 +1,107 @@
+"""Convert the CRI records that conmon writes to the lines of Docker's `json-file` driver.
+
+conmon gives one timestamp to all lines of a read from the container. A busy log therefore consists
+of runs of records with the same prefix, and one `bytes.replace` converts a whole run.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from engine.core.logs.line_reader import BufferedOutput, LineReader, LogLine, parse_record_time
+from engine.core.logs.log_renderer import PREFIX_BYTES, TIMESTAMP_BYTES
+from engine.core.timestamps import format_utc
+
+# A run of full records with one prefix, or else any single record.
+_RUN = re.compile(rb"(([0-9T:.+-]{35}) (stdout|stderr) F ).*\n(?:\1.*\n)*+|.*\n")
+_UTC_TIMESTAMP = re.compile(rb"[0-9T:.-]{29}\+00:00")
+_OPENING = b'{"log":"'
+_NEWLINE = rb"\n"
+# Docker also escapes the characters of HTML. A newline separates records, so it stays.
+_ESCAPES = {
+    **{byte: rb"\u%04x" % byte for byte in (*range(0x20), *b"<>&") if byte != ord("\n")},
+    ord('"'): rb"\"",
+    ord("\r"): rb"\r",
+    ord("\t"): rb"\t",
+}
+_PLAIN_BYTES = bytes(byte for byte in range(0x100) if byte not in _ESCAPES)
+
+
+class JsonLineEncoder:
+    """Converts arbitrary blocks of a log; another encoder can resume from `buffered`."""
+
+    def __init__(self, buffered: BufferedOutput) -> None:
+        self._incomplete = buffered.incomplete
+        self._reader = LineReader(replace(buffered, incomplete=b""))
+        self._attrs = b""
+
+    @property
+    def buffered(self) -> BufferedOutput:
+        """The input that has not been converted yet."""
+        return replace(self._reader.buffered, incomplete=self._incomplete)
+
+    @property
+    def expansion(self) -> int:
+        """An estimate of the output's size, as a multiple of the input's; short lines reach it."""
+        return 2 + len(self._attrs) // PREFIX_BYTES
+
+    def set_attributes(self, attributes: Mapping[str, str]) -> None:
+        """Set the `attrs` of the following lines."""
+        encoded = msgspec.json.encode(attributes, order="sorted")
+        self._attrs = b'"attrs":%b,' % encoded if attributes else b""
+
+    def feed(self, block: bytes) -> bytes:
+        """Return the JSON lines that this block completes. Malformed records are skipped."""
+        data = self._incomplete + block
+        end = data.rfind(b"\n") + 1
+        self._incomplete = data[end:]
+        parts = []
+        for match in _RUN.finditer(data, 0, end):
+            run, prefix, timestamp, stream = match.group(0, 1, 2, 3)
+            if prefix is None or self._reader.has_partial_line(stream):
+                record, newline, run = run.partition(b"\n")
+                parts.append(self._encode_lines(self._reader.feed(record + newline), _NEWLINE))
+            if run:
+                closing = _NEWLINE + self._format_closing(stream, timestamp)
+                texts = _escape(run[PREFIX_BYTES:-1])
+                parts += _OPENING, texts.replace(b"\n" + prefix, closing + _OPENING), closing
+        return b"".join(parts)
+
+    def flush(self) -> bytes:
+        """Return the unterminated lines, at the end of the log."""
+        return self._encode_lines(self._reader.flush(), b"")
+
+    def _encode_lines(self, lines: Iterable[LogLine], terminator: bytes) -> bytes:
+        return b"".join(
+            _OPENING
+            + _escape(line.text)
+            + (terminator if line.is_last else b"")
+            + self._format_closing(line.stream, line.timestamp)
+            for line in lines
+        )
+
+    def _format_closing(self, stream: bytes, timestamp: bytes) -> bytes:
+        if not _UTC_TIMESTAMP.fullmatch(timestamp):
+            timestamp = format_utc(parse_record_time(timestamp)).encode()
+        return b'","stream":"%b",%b"time":"%bZ"}\n' % (
+            stream,
+            self._attrs,
+            timestamp[:TIMESTAMP_BYTES],
+        )
+
+
+def _escape(text: bytes) -> bytes:
+    """Escape text for a JSON string, except its newlines; invalid UTF-8 becomes U+FFFD."""
+    text = text.replace(b"\\", b"\\\\")
+    special = text.translate(None, _PLAIN_BYTES)
+    while special:
+        text = text.replace(special[:1], _ESCAPES[special[0]])
+        special = special.translate(None, special[:1])
+    if text.isascii():
+        return text
+    decoded = text.decode(errors="replace")
+    return decoded.replace("\u2028", r"\u2028").replace("\u2029", r"\u2029").encode()

@@ -1,0 +1,1 @@
+"""The messages of the `LogDriver` protocol, without I/O."""

@@ -1,0 +1,123 @@
+"""Start and stop the log stream of a container in a plugin.
+
+A FIFO's name starts with the container's ID, and the FIFO exists until `StopLogging` was called.
+A restarted daemon therefore finds the streams that its predecessor left open.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import structlog
+
+from api.errors import SkepError, Unavailable
+from api.http.bodies import build_json_decoder
+from api.ids import new_id, short_id
+from engine.core.logs.log_drivers import LineEncoder
+from engine.core.logs.log_source import LogSource
+from engine.plugins.logs.core.entries import encode_entry
+from engine.plugins.logs.core.messages import LoggerInfo, LoggerResponse
+from engine.plugins.logs.fifo import FifoConnection
+from engine.ports.log_delivery import LogConnection
+from engine.ports.plugins import Plugin, PluginNotFound, PluginRefused, Plugins
+from process.clock import Clock
+from process.tasks import finish_in_thread
+
+log = structlog.get_logger(__name__)
+
+CAPABILITY = "LogDriver"
+
+_FIFO_DIRECTORY = Path("/run/docker/logging")
+_STOP_TIMEOUT_S = 5.0
+_decode: Callable[[bytes], LoggerResponse] = build_json_decoder(LoggerResponse)
+
+
+class PluginDestination:
+    """Implements `LogDestination` for one container."""
+
+    def __init__(
+        self, plugins: Plugins, name: str, info: LoggerInfo, exec_root: Path, clock: Clock
+    ) -> None:
+        self._plugins = plugins
+        self._name = name
+        self._info = info
+        self._exec_root = exec_root
+        self._clock = clock
+        self._user = f"container {short_id(info.ContainerID)}"
+
+    def create_encoder(self, source: LogSource) -> LineEncoder:
+        """Return the encoder of protobuf entries."""
+        return partial(encode_entry, source)
+
+    def acquire(self) -> None:
+        """Keep the plugin from being disabled."""
+        self._plugins.acquire(self._name, self._user)
+
+    async def connect(self) -> LogConnection:
+        """Stop the container's earlier streams, and start a new one. Errors: Unavailable."""
+        try:
+            plugin = await self._plugins.get(self._name, CAPABILITY)
+            await self._stop_streams(plugin)
+            return await self._start_stream(plugin)
+        except SkepError as error:
+            raise Unavailable(error.message) from error
+        except OSError as error:
+            raise Unavailable(f"plugin {self._name}: cannot create its FIFO: {error}") from error
+
+    async def release(self) -> None:
+        """Stop the container's streams, and undo `acquire`."""
+        try:
+            with suppress(PluginNotFound):
+                await self._stop_streams(await self._plugins.get(self._name, CAPABILITY))
+        except (SkepError, OSError) as error:
+            log.warning("log.not_stopped", container_id=self._info.ContainerID, reason=str(error))
+        finally:
+            self._plugins.release(self._name, self._user)
+
+    async def _start_stream(self, plugin: Plugin) -> FifoConnection:
+        in_plugin, on_host = await asyncio.to_thread(self._locate_fifos, plugin)
+        name = f"{self._info.ContainerID}-{short_id(new_id())}"
+        connection = FifoConnection(plugin.name, self._clock)
+        try:
+            await finish_in_thread(connection.create, on_host / name)
+            request = {"File": str(in_plugin / name), "Info": self._info}
+            await plugin.call("LogDriver.StartLogging", request, _decode)
+        except BaseException as error:
+            connection.close()
+            if isinstance(error, PluginRefused):  # after other errors, the stream may have started
+                await finish_in_thread((on_host / name).unlink, missing_ok=True)
+            raise
+        return connection
+
+    async def _stop_streams(self, plugin: Plugin) -> None:
+        in_plugin, on_host = await asyncio.to_thread(self._locate_fifos, plugin)
+        for path in await asyncio.to_thread(lambda: [*on_host.glob(f"{self._info.ContainerID}-*")]):
+            request = {"File": str(in_plugin / path.name)}
+            try:
+                with suppress(PluginRefused):  # a restarted plugin does not know the stream
+                    await plugin.call(
+                        "LogDriver.StopLogging", request, _decode, timeout_s=_STOP_TIMEOUT_S
+                    )
+            finally:
+                await finish_in_thread(path.unlink, missing_ok=True)
+
+    def _locate_fifos(self, plugin: Plugin) -> tuple[Path, Path]:
+        """Return the directory of the FIFOs, as the plugin and as the host see it."""
+        on_host = plugin.host_path(str(_FIFO_DIRECTORY))
+        if on_host != _FIFO_DIRECTORY:
+            return _FIFO_DIRECTORY, on_host
+        # A legacy plugin sees the host's files, where /run/docker belongs to Docker.
+        return self._exec_root / "logging", self._exec_root / "logging"
+
+
+async def has_read_logs(plugins: Plugins, name: str) -> bool:
+    """Return whether a plugin supports `docker logs`. Errors: PluginNotFound, PluginUnavailable."""
+    plugin = await plugins.get(name, CAPABILITY)
+    try:
+        return (await plugin.call("LogDriver.Capabilities", {}, _decode)).Cap.ReadLogs
+    except PluginRefused:  # the method is optional
+        return False
