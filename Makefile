@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
+.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -46,7 +46,7 @@ test-environment:
 	@packaging/docker_plugins.sh >/dev/null || echo "Without docker's plugins buildx and compose, tests of docker build are skipped." >&2
 	@packaging/other_builders.sh docker-26.1
 	@packaging/dashboard_tools.sh || echo "Without dashboard/web/node_modules, the tests that need axe-core are skipped." >&2
-	@for part in traefik vault postgresql cosign notation oidc; do \
+	@for part in traefik vault postgresql cosign notation csi plugins oidc; do \
 		packaging/client_programs.sh $$part || echo "Without $$part, the tests that need it are skipped." >&2; \
 	done
 
@@ -128,6 +128,9 @@ bench-swarm: environment ## measure services beside others, and the managers alo
 bench-footprint: test-environment ## measure the memory and start times of a node; ARGS=--help
 	@packaging/other_builders.sh docker-newest
 	$(BIN)/python -m bench.footprint $(ARGS)
+
+bench-overhead: test-environment ## compare memory, start time and `docker run` with an earlier commit; BASE=COMMIT
+	$(BIN)/python -m bench.overhead $(or $(BASE),HEAD~) $(ARGS)
 
 bench-scale: environment ## measure the managers with up to 10,000 simulated agents; ARGS=--help
 	$(BIN)/python -m bench.scale $(ARGS)

@@ -36,6 +36,7 @@ from api.http.listeners import Listener, listen, socket_paths
 from api.http.server import ApiServer
 from api.http.server_tls import ServerTls
 from api.plugins.authorization.gate import PluginGate
+from api.plugins.names import EXEC_ROOT_VARIABLE
 from engine.settings import LiveSettings, Settings
 from engine.system.env import SystemEnv
 from engine.system.reload import publish_reload
@@ -75,6 +76,7 @@ def run(initial_config: DaemonConfig, read_config: ConfigReader) -> None:
         DataRoot(data_root, exec_root, _get_remapped_root(config.settings)),
         PidFile(config.pidfile),
     ):
+        os.environ[EXEC_ROOT_VARIABLE] = str(config.settings.exec_root)
         write_origin(config.settings.data_root, config.origin)
         listeners = listen(config.addresses, config.access)
         _warn_if_clients_unverified(config, listeners)
@@ -129,6 +131,7 @@ async def _serve(
             inner, lambda: live_settings.current.authorization_plugins, app.access, swarm.access
         )
     )
+    engine.plugins.subscribe(partial(_check_description, swarm))
     await resume(swarm_env)
     if not swarm.membership.status.in_swarm:  # an operator may have removed the swarm's directory
         await engine.containers.trust.set_swarm_policy(b"")
@@ -151,8 +154,7 @@ async def _serve(
     while await signals.get() == signal.SIGHUP:
         await _reload(live_settings, read_config, engine.system, server.tls)
         engine.containers.trust.preload()
-        if swarm.membership.node is not None:
-            swarm.membership.node.check_description()
+        _check_description(swarm)
     notify("STOPPING=1")
     if await should_stop_containers(config.settings.exec_root):
         live_settings.current = replace(live_settings.current, live_restore=False)
@@ -163,6 +165,12 @@ async def _serve(
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")
+
+
+def _check_description(swarm: swarm_wiring.SwarmWiring) -> None:
+    """Send the node's description to the managers if it has changed."""
+    if swarm.membership.node is not None:
+        swarm.membership.node.check_description()
 
 
 def _create_app(swarm: swarm_wiring.SwarmWiring, engine: Engine, audit: NodeAudit) -> Api:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 
 import structlog
 
+from api.data_root import JSON_LOGS_DIRECTORY, JSON_LOGS_MARKER
 from api.http.app import Api, LazyRoutes
 from engine.adapters.database import open_records
 from engine.adapters.host import LinuxHost
@@ -44,6 +45,7 @@ from engine.builder.env import BuildEnv
 from engine.builder.snapshots.snapshotter import StepSnapshotter
 from engine.builder.wiring import create_build_env
 from engine.containers.env import ContainersEnv
+from engine.containers.host_checks import get_cgroup_driver
 from engine.containers.in_use import create_image_ref_lister
 from engine.containers.live import LiveContainers
 from engine.containers.restore import restore as restore_containers
@@ -80,14 +82,17 @@ from engine.volumes.restore import shut_down as shut_down_volumes
 from engine.volumes.store import VolumeStore
 from process import linux
 from process.clock import Clock, SystemClock
-from process.lazy_imports import lazy_imports
+from process.lazy_imports import lazy_imports, load
 from process.version import installed_version
 from registry.core.manifest import OciPlatform
 from registry.lazy import LazyRegistry
 
 with lazy_imports():
+    from engine.docker_files import setup as docker_files
     from engine.gateway import gateway
     from engine.gateway.haproxy import proxy
+    from engine.plugins import wiring as plugins_wiring
+    from engine.plugins.networks import driver as remote_driver
     from engine.rootless import host_ports, processes
     from engine.routes import (
         build,
@@ -97,9 +102,10 @@ with lazy_imports():
         images,
         networks,
         registry,
-        unsupported,
         volumes,
     )
+    from engine.routes import plugins as plugin_routes
+    from engine.security import apparmor, selinux
 
 log = structlog.get_logger(__name__)
 
@@ -118,7 +124,7 @@ LAZY_ROUTES: LazyRoutes = {
     images: ("/images/*",),
     networks: ("/networks/*/connect", "/networks/*/disconnect"),
     registry: ("/auth", "/distribution/*"),
-    unsupported: ("/plugins*", "/images/*/attestations"),
+    plugin_routes: ("/plugins*",),
     volumes: ("/volumes*",),
 }
 
@@ -143,6 +149,7 @@ class Engine:
         app.state.volumes_env = self.containers.volumes
         app.state.build_env = self.build
         app.state.build_server = self.build_server
+        app.state.plugins = self.plugins
         app.state.system_env = self.system
         for routes in ROUTES:
             app.include_router(routes.router)
@@ -169,6 +176,11 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
         await env.trust.load()
         resources.push_async_callback(env.trust.close)
         await restore_builds(engine.build)
+        resources.push_async_callback(engine.plugins.close)
+        await engine.plugins.restore(
+            settings.current.data_root,
+            lambda: plugins_wiring.create_plugins_env(env, engine.plugins),
+        )
         await restore_volumes(env.volumes)
         resources.push_async_callback(shut_down_volumes, env.volumes)
         resources.push_async_callback(shut_down_networks, env.networks)
@@ -201,12 +213,18 @@ async def _create_engine(
     store = ContainerStore(records)
     plugins = PluginCatalog(current.exec_root)
     networks = _create_networks_env(settings, resources, records, events)
+    networks.drivers.create_plugin_driver = lambda: _create_remote_driver(
+        resources, networks, plugins, records
+    )
     overlay = _create_overlay_env(settings, resources, networks)
     images = _create_images_env(
         settings, resources, records, events, clock, store, await host.info()
     )
     volumes = _create_volumes_env(settings, resources, records, events, clock, plugins)
     containers_env = _create_containers_env(resources, records, store, images, volumes, networks)
+    had_json_logs = (current.data_root / JSON_LOGS_DIRECTORY / JSON_LOGS_MARKER).exists()
+    if current.json_log_files or current.docker_paths or had_json_logs:
+        await docker_files.set_up(containers_env, resources)
     images.store.has_policy = lambda: containers_env.scopes.get_index() is not None
     build_env = create_build_env(containers_env, resources, records)
     system = SystemEnv(
@@ -218,6 +236,12 @@ async def _create_engine(
         counts=lambda: count_objects(containers_env),
         usages=create_usage_providers(containers_env, build_env),
         cluster=cluster,
+        list_plugins=plugins.list_names,
+        cgroup_driver=get_cgroup_driver(containers_env),
+        has_selinux=containers_env.selinux is not None,
+        apparmor_warnings=containers_env.apparmor.list_warnings
+        if containers_env.apparmor
+        else None,
     )
     server = LazyBuildServer(build_env)
     return Engine(containers_env, overlay, build_env, server, system, records, resources, plugins)
@@ -301,6 +325,15 @@ def _create_networks_env(
     )
 
 
+async def _create_remote_driver(
+    resources: AsyncExitStack, networks: NetworksEnv, plugins: PluginCatalog, records: Records
+) -> remote_driver.RemoteDriver:
+    await load(remote_driver)
+    driver = remote_driver.RemoteDriver(networks, plugins, records, SystemClock())
+    resources.push_async_callback(driver.close)
+    return driver
+
+
 def _create_overlay_env(
     settings: LiveSettings, resources: AsyncExitStack, networks: NetworksEnv
 ) -> OverlayEnv:
@@ -360,6 +393,8 @@ def _create_containers_env(
     resources.callback(rotator.close)
     delivery = RemoteLogDelivery()
     resources.callback(delivery.close)
+    kernel = LinuxKernel()
+    wants_selinux = current.selinux_enabled and not current.is_rootless
     return ContainersEnv(
         settings=settings,
         store=store,
@@ -374,10 +409,13 @@ def _create_containers_env(
         rootfs=rootfs,
         bundles=BundleDirectories(settings),
         files=DiskContainerFiles(current.data_root, owner=owner),
-        kernel=LinuxKernel(),
+        kernel=kernel,
+        apparmor=apparmor.AppArmor(images.clock) if kernel.features().has_apparmor else None,
+        selinux=selinux.detect_selinux() if wants_selinux else None,
         logs=logs,
         log_rotator=rotator,
         log_delivery=delivery,
+        plugins=volumes.plugins,
         processes=HostProcesses() if linux.HAS_CGROUPS else processes.NamespaceProcesses(),
         stats=KernelStatsFiles(),
         archiver=ChrootArchiver(rootfs),

@@ -50,7 +50,7 @@ install_conda() { # Nomad's licence is not open source from 1.7 on
         opentofu=1.11.5 redis-server=8.8.0 syft=1.44.0 terraform-provider-docker=4.2.0 traefik=3.7.1
 }
 
-# `make test` needs only the next six parts.
+# `make test` needs only the parts from here to oidc.
 
 install_traefik() {
     conda_install "$PWD/env" traefik=3.7.1
@@ -74,6 +74,19 @@ install_notation() { # neither Debian nor conda-forge has it
     export GOTOOLCHAIN=local CGO_ENABLED=0 GOFLAGS=-buildvcs=false
     go mod download "$module"
     go build -C "$(go env GOMODCACHE)/$module" -o "$target" ./cmd/notation
+}
+
+install_plugins() { # test plugins on Docker's helper library
+    need_go
+    export GOTOOLCHAIN=local CGO_ENABLED=0 GOFLAGS=-buildvcs=false
+    go mod tidy
+    go build -ldflags='-s -w' -o env/bin/plugins .
+}
+
+install_csi() { # a storage driver on the CSI specification's bindings
+    build_go
+    mkdir -p env/bin
+    mv program env/bin/csi
 }
 
 install_oidc() { # npm's oidc-provider
@@ -122,7 +135,7 @@ install_moby() { build_go; }
 install_cadvisor() { build_go; }
 
 fingerprint() { # the part's function, and the files that it installs from
-    { declare -f "install_$1"; cat "$jobs/$1"/{go.mod,main.go,package.json,pom.xml} 2>/dev/null || true; } | sha256sum
+    { declare -f "install_$1"; cat "$jobs/$1"/{go.mod,*.go,package.json,pom.xml} 2>/dev/null || true; } | sha256sum
 }
 
 [ $# -gt 0 ] || set -- conda prometheus python node java moby cadvisor

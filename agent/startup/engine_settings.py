@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import os
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import fields
@@ -14,9 +15,10 @@ from msgspec import UNSET
 from agent.core.generic_resources import parse_generic_resources
 from agent.startup.builder_options import to_builder_settings
 from agent.startup.options import DaemonOptions
+from api.data_root import DOCKER_PATHS_VARIABLE
 from api.errors import InvalidArgument, SkepError
 from api.host_labels import Privilege
-from api.plugins.names import PLUGIN_NAME
+from api.plugins.names import is_plugin_name
 from api.types.containers import LogConfig
 from api.types.trust import TrustPolicy
 from engine.core.logs.log_drivers import REMOTE_DRIVERS
@@ -60,6 +62,8 @@ def build_settings(options: DaemonOptions) -> Settings:
         values["cdi_spec_dirs"] = ()
     if options.host_gateway_ip is not UNSET:
         values.setdefault("host_gateway_ips", (options.host_gateway_ip,))
+    values.setdefault("docker_paths", os.environ.get(DOCKER_PATHS_VARIABLE) == "1")
+    values.setdefault("json_log_files", values["docker_paths"])
     settings = Settings(**values)
     for check in _CHECKS:
         check(settings)
@@ -86,6 +90,13 @@ def _parse_runtimes(options: Mapping[str, Any]) -> dict[str, RuntimeBinary]:
         for name, option in options.items()
     }
     return {**Settings().runtimes, **configured}
+
+
+def _parse_cgroup_driver(exec_opts: list[str]) -> str:
+    choices = ("native.cgroupdriver=cgroupfs", "native.cgroupdriver=systemd")
+    for option in exec_opts:
+        check_choice("exec-opts", option, choices)
+    return exec_opts[-1].partition("=")[2] if exec_opts else ""
 
 
 def _parse_pools(options: Iterable[Any]) -> tuple[AddressPool, ...]:
@@ -131,6 +142,7 @@ _CONVERTERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "builder": ("", to_builder_settings),
     "data_root": ("", _parse_absolute_path),
     "exec_root": ("", _parse_absolute_path),
+    "exec_opts": ("cgroup_driver", _parse_cgroup_driver),
     "runtimes": ("", _parse_runtimes),
     "default_shm_size": ("", _parse_shm_size),
     "shutdown_timeout": ("shutdown_timeout_s", _identity),
@@ -241,10 +253,10 @@ def _check_audit_log(settings: Settings) -> None:
 
 def _check_authorization_plugins(settings: Settings) -> None:
     for name in settings.authorization_plugins:
-        if not PLUGIN_NAME.fullmatch(name):
+        if not is_plugin_name(name):
             raise InvalidConfiguration(
                 f"authorization-plugins: {name!r} is not the name of a plugin's socket or spec "
-                "file; plugins of `docker plugin install` are not supported"
+                "file, nor of a managed plugin"
             )
 
 

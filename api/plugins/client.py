@@ -128,6 +128,13 @@ class PluginClient:
             async with asyncio.timeout(timeout_s):
                 return (await self._activate()).socket_path
 
+    async def probe(self) -> tuple[frozenset[str], str]:
+        """Return all capabilities in lower case, and the unix socket. Errors: PluginError."""
+        with self._translate_errors(self._timeout_s):
+            async with asyncio.timeout(self._timeout_s):
+                endpoint = await asyncio.to_thread(self._find_endpoint)
+                return await _fetch_capabilities(endpoint), endpoint.socket_path
+
     @contextmanager
     def _translate_errors(self, timeout_s: float) -> Iterator[None]:
         try:
@@ -143,10 +150,7 @@ class PluginClient:
         async with self._activation_lock:
             if self._endpoint is None:
                 endpoint = await asyncio.to_thread(self._find_endpoint)
-                capabilities = endpoint.capabilities
-                if capabilities is None:
-                    capabilities = await _shake_hands(endpoint)
-                if self._capability.lower() not in map(str.lower, capabilities):
+                if self._capability.lower() not in await _fetch_capabilities(endpoint):
                     raise NoSuchPlugin(f"the plugin does not implement {self._capability}")
                 self._endpoint = endpoint
             return self._endpoint
@@ -191,15 +195,17 @@ def _create_ssl_context(config: PluginTLSConfig) -> ssl.SSLContext:
     return context
 
 
-async def _shake_hands(endpoint: _Endpoint) -> tuple[str, ...]:
-    """Return a legacy plugin's capabilities."""
+async def _fetch_capabilities(endpoint: _Endpoint) -> frozenset[str]:
+    """Return a plugin's capabilities in lower case; those of a legacy plugin by the handshake."""
+    if endpoint.capabilities is not None:
+        return frozenset(endpoint.capabilities)
     method = "Plugin.Activate"
     try:
         async with _post(endpoint, method, b"") as response:
             body = await _read_body(response, method)
     except (CallRefused, NoSuchMethod) as error:  # not an answer to the caller's method
         raise PluginError(error.message) from None
-    return tuple(_decode(method, body, _decode_manifest).Implements)
+    return frozenset(map(str.lower, _decode(method, body, _decode_manifest).Implements))
 
 
 @asynccontextmanager

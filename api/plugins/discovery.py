@@ -101,17 +101,17 @@ def find_plugin(name: str, directories: PluginDirectories) -> PluginAddress:
     )
 
 
-def list_legacy_plugins(directories: PluginDirectories) -> list[str]:
-    """Return the names of the readable sockets and spec files. Blocks."""
-    names = set()
+def list_legacy_plugins(directories: PluginDirectories) -> dict[str, int]:
+    """Return each legacy plugin's name, and when its file has changed, in nanoseconds. Blocks."""
+    plugins = {}
     for directory, suffixes in directories.iter_search_path():
         with suppress(OSError):
             for path in directory.iterdir():
                 name = path.stem if path.suffix in suffixes else path.name
                 with suppress(OSError):
-                    if PLUGIN_NAME.fullmatch(name) and _find_file(name, directories):
-                        names.add(name)
-    return sorted(names)
+                    if PLUGIN_NAME.fullmatch(name) and (file := _find_file(name, directories)):
+                        plugins[name] = file.stat().st_ctime_ns
+    return plugins
 
 
 def _read_index(directories: PluginDirectories) -> dict[str, ManagedAddress]:

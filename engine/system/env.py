@@ -55,3 +55,7 @@ class SystemEnv:
         default_factory=dict
     )
     cluster: ClusterProvider = field(default_factory=NoCluster)
+    list_plugins: Callable[[], Awaitable[Mapping[str, list[str]]]] | None = None  # by capability
+    cgroup_driver: str = "cgroupfs"
+    has_selinux: bool = False
+    apparmor_warnings: Callable[[], Awaitable[list[str]]] | None = None  # None without AppArmor

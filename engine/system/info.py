@@ -96,6 +96,16 @@ def adapt_for_buildx(system_info: SystemInfo) -> SystemInfo:
     )
 
 
+async def _describe_plugins(env: SystemEnv) -> PluginsInfo:
+    names = await env.list_plugins() if env.list_plugins else {}
+    return PluginsInfo(
+        Volume=_PLUGINS.Volume + names.get("volumedriver", []),
+        Network=_PLUGINS.Network + names.get("networkdriver", []),
+        Authorization=list(env.settings.current.authorization_plugins) or None,
+        Log=_PLUGINS.Log + names.get("logdriver", []),
+    )
+
+
 async def info(env: SystemEnv) -> SystemInfo:
     """Return the values of `docker info`; counts are current, host properties are cached."""
     host = await env.host.info()
@@ -103,6 +113,7 @@ async def info(env: SystemEnv) -> SystemInfo:
     counts = env.counts()
     now_ns = env.clock.now_ns()
     forwarding = env.host.is_forwarding()
+    apparmor_warnings = await env.apparmor_warnings() if env.apparmor_warnings else None
     return SystemInfo(
         ID=host.engine_id,
         Containers=counts.running + counts.paused + counts.stopped,
@@ -114,9 +125,9 @@ async def info(env: SystemEnv) -> SystemInfo:
         DriverStatus=[
             ["Backing Filesystem", host.backing_filesystem],
             ["Supports d_type", "true"],
-            ["userxattr", "false"],
+            ["userxattr", "true" if settings.is_rootless else "false"],
         ],
-        Plugins=replace(_PLUGINS, Authorization=list(settings.authorization_plugins) or None),
+        Plugins=await _describe_plugins(env),
         MemoryLimit=host.limits.memory,
         SwapLimit=host.limits.swap,
         CpuCfsPeriod=host.limits.cpu_quota,
@@ -131,7 +142,7 @@ async def info(env: SystemEnv) -> SystemInfo:
         NGoroutines=len(asyncio.all_tasks()) if settings.debug else 0,
         SystemTime=to_api_time(now_ns),
         LoggingDriver=settings.log_driver,
-        CgroupDriver="cgroupfs",
+        CgroupDriver=env.cgroup_driver if host.has_cgroups else "none",
         CgroupVersion=str(host.cgroup_version),
         NEventsListener=env.events.listener_count,
         KernelVersion=host.kernel,
@@ -157,14 +168,15 @@ async def info(env: SystemEnv) -> SystemInfo:
         InitBinary=Path(host.init_path).name,
         RuncCommit=Commit(host.runtime.commit or host.runtime.version),
         InitCommit=Commit(host.init.commit or host.init.version),
-        SecurityOptions=_list_security_options(settings, host),
+        SecurityOptions=_list_security_options(env, host, has_apparmor=apparmor_warnings == []),
         DefaultAddressPools=(
             UNSET
             if settings.address_pools == DEFAULT_POOLS
             else [AddressPoolInfo(pool.base, pool.size) for pool in settings.address_pools]
         ),
         FirewallBackend=FirewallInfo("nftables", [["Table", f"inet {settings.firewall_table}"]]),
-        Warnings=_list_warnings(host, is_forwarding=forwarding),
+        Warnings=_list_warnings(host, is_forwarding=forwarding)
+        + _list_profile_warnings(env, apparmor_warnings or []),
     )
 
 
@@ -193,11 +205,29 @@ def _build_registry_config(settings: Settings) -> RegistryServiceConfig:
     )
 
 
-def _list_security_options(settings: Settings, host: HostInfo) -> list[str]:
+def _list_profile_warnings(env: SystemEnv, apparmor_warnings: list[str]) -> list[str]:
+    settings, warnings = env.settings.current, [*apparmor_warnings]
+    if settings.selinux_enabled and not env.has_selinux:
+        warnings.append("selinux-enabled changes nothing: it needs root and an SELinux policy")
+    if settings.cgroup_driver not in {"", env.cgroup_driver}:
+        warnings.append(
+            "native.cgroupdriver=systemd changes nothing: it needs root, systemd with D-Bus, "
+            "and a cgroup-parent that is not a path"
+        )
+    return [f"WARNING: {warning}" for warning in warnings]
+
+
+def _list_security_options(env: SystemEnv, host: HostInfo, *, has_apparmor: bool) -> list[str]:
+    settings = env.settings.current
     profile = settings.seccomp_profile or "builtin"
-    options = [f"name=seccomp,profile={profile}"]
+    options = ["name=apparmor"] if has_apparmor else []
+    options.append(f"name=seccomp,profile={profile}")
+    if env.has_selinux:
+        options.append("name=selinux")
     if settings.id_maps is not None:
         options.append("name=userns")
+    if settings.is_rootless:
+        options.append("name=rootless")
     if host.cgroup_version == 2:
         options.append("name=cgroupns")
     if settings.no_new_privileges:
@@ -207,6 +237,7 @@ def _list_security_options(settings: Settings, host: HostInfo) -> list[str]:
 
 def _list_warnings(host: HostInfo, *, is_forwarding: bool) -> list[str]:
     checks: Mapping[str, bool] = {
+        "Rootless without cgroups: limits need cgroup v2 and a systemd session": host.has_cgroups,
         "No memory limit support": host.limits.memory,
         "No swap limit support": host.limits.swap,
         "No cpu cfs quota support": host.limits.cpu_quota,

@@ -9,7 +9,7 @@ import structlog
 from msgspec.structs import replace
 
 from api.errors import SkepError
-from api.references import parse_normalized
+from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
 from api.types.trust import TrustMode, TrustPolicy
 from engine.core.images.namespaces import split_namespace
@@ -21,11 +21,13 @@ from engine.trust.core.proofs import StoredProof, decode_proofs
 from engine.trust.prove import ProofFinder
 from process.ttl_cache import TtlCache
 from signatures.core.rules import RuleMatch, UntrustedImage, compute_fingerprint, find_rule
+from signatures.registry_repository import RegistryRepository
 from signatures.verifier import Verifier
 
 log = structlog.get_logger(__name__)
 
 _WARNING_TTL_S: Final = 300
+_PLUGIN_TIMEOUT_S: Final = 30
 
 _Key = tuple[str, ImageNames, TrustMode, tuple[str, ...]]
 """An image's id and names, and the rule's mode and signers."""
@@ -60,6 +62,31 @@ class ImageChecker:
                 self._report(image, ref, rule, problem, owner)
             self._problems.put(key, problem)
         message = self._describe_violation(policy, ref, names, rule, problem)
+        if rule.mode is TrustMode.REFUSE:
+            raise UntrustedImage(message)
+        return [message]
+
+    async def check_plugin(
+        self, policy: TrustPolicy, reference: Reference, digest: str, auth: AuthConfig | None
+    ) -> list[str]:
+        """Implement `TrustEnforcer.check_plugin` for one policy."""
+        names = ImageNames(reference, (reference.with_digest(digest),) if digest else ())
+        rule = select_rule(policy, names, self._images.settings.current.registry_mirrors)
+        if not rule.mode.needs_signature:
+            return []
+        problem = "it was not pulled from a registry"
+        if digest:
+            repository = RegistryRepository(self._images.registry, reference, auth)
+            try:
+                async with asyncio.timeout(_PLUGIN_TIMEOUT_S):
+                    await self.verifier.verify_image(repository, digest, rule.signers)
+            except (SkepError, TimeoutError) as error:
+                problem = str(error) or "the registry did not respond"
+            else:
+                return []
+        name = reference.familiar
+        log.warning("trust.plugin_untrusted", plugin=name, mode=rule.mode.value, reason=problem)
+        message = self._describe_violation(policy, name, names, rule, problem)
         if rule.mode is TrustMode.REFUSE:
             raise UntrustedImage(message)
         return [message]

@@ -13,6 +13,7 @@ import msgspec
 import structlog
 
 from api.errors import Internal, SkepError
+from api.references import Reference
 from api.types.registry import AuthConfig
 from api.types.trust import TrustPolicy
 from engine.images.env import ImagesEnv
@@ -99,6 +100,19 @@ class TrustEnforcer:
         for policy in self._list_policies():
             checker = await asyncio.shield(self._load_checker())
             warnings += await checker.check(policy, ref, image, auth, owner)
+        return warnings
+
+    async def check_plugin(
+        self, reference: Reference, digest: str, auth: AuthConfig | None
+    ) -> list[str]:
+        """Admit a plugin by its digest in a registry, "" for a local one; return warnings.
+
+        Errors:  UntrustedImage.
+        """
+        warnings = []
+        for policy in self._list_policies():
+            checker = await asyncio.shield(self._load_checker())
+            warnings += await checker.check_plugin(policy, reference, digest, auth)
         return warnings
 
     async def verify_pulled(

@@ -19,7 +19,7 @@ from api.errors import Forbidden
 from api.http.app import Api
 from api.http.listeners import Listener
 from api.http.server import ApiServer
-from engine.routes import buildkit, unsupported
+from engine.routes import buildkit, plugins
 from protos.buildkit.control_pb2 import SolveRequest
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import Multiplexer
@@ -28,6 +28,7 @@ from tests.fakes.access import FakeAuditLog, local_user, user
 from tests.fakes.builder import FakeBuilder
 from tests.fakes.buildkit_client import FILES, connect_grpc, create_sync_handler, serve_session
 from tests.fakes.carrier import exchange_messages
+from tests.fakes.plugin_host import start_plugin_host
 
 ME = local_user()
 CONTROL = "/moby.buildkit.v1.Control"
@@ -63,7 +64,8 @@ async def daemon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
     app = Api(audit.access)
     app.state.build_server = builder.create_server(monkeypatch)
     app.include_router(buildkit.router)
-    app.include_router(unsupported.router)
+    app.state.plugins = (await start_plugin_host(tmp_path)).catalog
+    app.include_router(plugins.router)
     async with serve(app, tmp_path / "api.sock") as client:
         yield AuditedDaemon(app, audit, client, builder, context)
 

@@ -18,6 +18,7 @@ from manager import wiring as manager_wiring
 from process import lazy_imports
 from tests.api.served import serve
 from tests.api.test_operations import find_routers
+from tests.fakes.plugin_host import start_plugin_host
 
 DAEMON_ROUTES = {**engine_wiring.LAZY_ROUTES, **swarm_wiring.LAZY_ROUTES}
 each_process = pytest.mark.parametrize(
@@ -67,6 +68,7 @@ def test_first_request_reaches_each_lazy_route(eager, lazy, packages, app_class)
 
 async def test_concurrent_first_requests_load_only_their_module(tmp_path: Path) -> None:
     app = Api()
+    app.state.plugins = (await start_plugin_host(tmp_path)).catalog
     app.include_lazily(DAEMON_ROUTES)
 
     async with serve(app, tmp_path / "api.sock") as client:
@@ -74,7 +76,7 @@ async def test_concurrent_first_requests_load_only_their_module(tmp_path: Path) 
         replies = await asyncio.gather(*(client.request("GET", path) for path in paths))
 
     assert [reply.status for reply in replies] == [200, 200, 404, 404]
-    assert app.routes == engine_wiring.unsupported.router.routes
+    assert app.routes == engine_wiring.plugin_routes.router.routes
 
 
 async def test_request_after_an_upgrade_asks_for_a_restart(tmp_path: Path, monkeypatch) -> None:

@@ -33,7 +33,7 @@ MANAGERS = (
     | Server.LEADER_IF_REACHABLE
     | Server.HEALTH_PORT
 )
-UNIMPLEMENTED = {"ImageAttestations", "GetPluginPrivileges", "PluginPull", "PluginCreate"}
+UNIMPLEMENTED = {"ImageAttestations"}
 
 
 def shape(path: str) -> str:

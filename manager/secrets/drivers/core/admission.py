@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from api.cluster_errors import InvalidSpec
-from api.plugins.names import PLUGIN_NAME
+from api.plugins.names import is_plugin_name
 from api.types.secrets import SecretSpec
 
 _BUILT_IN_DRIVERS: Final = ("generate", "vault")
@@ -25,11 +25,11 @@ def check_plugin_secret(spec: SecretSpec) -> None:
     if spec.Driver is None or not spec.Driver.Name:
         raise InvalidSpec("secret driver must have a name")
     name = spec.Driver.Name
-    if not PLUGIN_NAME.fullmatch(name):
+    if not is_plugin_name(name):
         raise InvalidSpec(
             f"secret driver {name[:100]!r}: write {', '.join(_BUILT_IN_DRIVERS)}, or the name of a "
-            "plugin's socket or spec file, in up to 64 letters, digits and _ . -; plugins of "
-            "`docker plugin install` are not supported"
+            "plugin's socket or spec file, in up to 64 letters, digits and _ . -, or a name from "
+            "`docker plugin ls`"
         )
     if spec.Data:
         raise InvalidSpec(f"a secret of the driver {name} takes no data: the plugin supplies it")

@@ -74,7 +74,7 @@ def _check(spec: SecretSpec | ConfigSpec) -> None:
     [
         ("", b"", "must have a name"),
         ("../keeper", b"", "name of a plugin's socket"),
-        ("acme/keeper:latest", b"", "`docker plugin install` are not supported"),
+        ("acme/keeper:latest", b"x", "takes no data"),
         ("keeper", b"x", "takes no data"),
     ],
 )

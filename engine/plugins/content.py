@@ -1,0 +1,48 @@
+"""One version of a plugin, in a blob store and a snapshotter of its own.
+
+Plugins share nothing with images or with each other, so deleting a directory is their only garbage
+collection, and their files keep the host's ids under `userns-remap`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, closing
+from pathlib import Path
+
+from engine.adapters.images.blobs import FileBlobStore
+from engine.adapters.images.overlayfs import OverlaySnapshotter
+from engine.plugins.disk import ROOTFS_ID, PluginDisk, run_on_disk
+from engine.ports.storage import BlobStore
+
+
+@asynccontextmanager
+async def stage_content(disk: PluginDisk) -> AsyncIterator[Path]:
+    """Yield a new content directory, and delete it unless the block has moved it."""
+    directory = await run_on_disk(disk.create_staging)
+    try:
+        yield directory
+    finally:
+        await run_on_disk(disk.delete, directory.parent)
+
+
+async def open_blobs(directory: Path) -> BlobStore:
+    """Return the blobs of a content directory."""
+    return await run_on_disk(FileBlobStore, directory)
+
+
+async def unpack_rootfs(directory: Path, layers: Sequence[Path]) -> None:
+    """Create the root filesystem from verified blobs, base first. Errors: InvalidArgument."""
+    with closing(await run_on_disk(OverlaySnapshotter, directory)) as snapshotter:
+        chain_ids: list[str] = []
+        for blob in layers:
+            # Diff ids are not compared: dockerd writes the compressed layer's digest there.
+            layer = await snapshotter.unpack(chain_ids[-1] if chain_ids else None, blob)
+            chain_ids.append(layer.chain_id)
+        await snapshotter.prepare(ROOTFS_ID, chain_ids)
+
+
+async def mount_rootfs(directory: Path) -> None:
+    """Mount the root filesystem, unless it is mounted."""
+    with closing(await run_on_disk(OverlaySnapshotter, directory)) as snapshotter:
+        await snapshotter.mount(ROOTFS_ID)

@@ -1,0 +1,88 @@
+"""Enable and disable plugins.
+
+A record says "enabled" only between a successful start and the beginning of a stop, so the next
+daemon stops the process of either operation if that was interrupted.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.errors import Conflict, Internal, InvalidArgument, SkepError
+from engine.plugins.core.record import PluginRecord
+from engine.plugins.env import PluginsEnv, publish_event
+from engine.plugins.supervise import start_supervisor, stop_best_effort, wait_until_listening
+from process.tasks import cancel, run_to_completion, wait_first
+
+_START_TIMEOUT_S: Final = 30.0
+_MAX_USERS_SHOWN: Final = 5
+
+
+async def enable(env: PluginsEnv, ref: str, timeout_s: float = 0) -> None:
+    """Start a plugin, and wait until it listens. Errors: NotFound, Conflict, Internal."""
+    if timeout_s < 0:
+        raise InvalidArgument("the timeout cannot be negative")
+    async with env.store.lock(ref) as record:
+        if record.is_enabled:
+            raise Conflict(f"plugin {record.name} is already enabled")
+        try:
+            await _start(env, record, timeout_s or _START_TIMEOUT_S)
+            await run_to_completion(_commit_enabled(env, replace(record, is_enabled=True)))
+        except SkepError as error:
+            raise Internal(f"cannot enable plugin {record.name}: {error.message}") from error
+        finally:
+            if record.id not in env.supervisors:
+                await run_to_completion(stop_best_effort(env, record))
+
+
+async def disable(env: PluginsEnv, ref: str, *, force: bool = False) -> None:
+    """Stop a plugin. Errors: NotFound, Conflict."""
+    async with env.store.lock(ref) as record:
+        if not record.is_enabled:
+            raise Conflict(f"plugin {record.name} is already disabled")
+        check_unused(env, record, force=force)
+        await run_to_completion(disable_locked(env, record))
+
+
+async def disable_locked(env: PluginsEnv, record: PluginRecord) -> None:
+    """Disable an enabled plugin whose lock the caller holds."""
+    await env.store.put(replace(record, is_enabled=False))
+    await cancel(env.supervisors.pop(record.id))
+    try:
+        await env.runner.stop(record)
+    finally:
+        publish_event(env, record, "disable")
+
+
+def check_unused(env: PluginsEnv, record: PluginRecord, *, force: bool) -> None:
+    """Refuse to take away a plugin that is in use. Errors: Conflict."""
+    if record.is_enabled and record.aliases & set(env.settings.current.authorization_plugins):
+        raise Conflict(
+            f"plugin {record.name} is in use: without it, the daemon would refuse every request. "
+            "Remove it from authorization-plugins first, and reload the daemon"
+        )
+    if not force and (users := env.list_users(record.aliases)):
+        rest = " and others" if len(users) > _MAX_USERS_SHOWN else ""
+        shown = ", ".join(users[:_MAX_USERS_SHOWN])
+        raise Conflict(f"plugin {record.name} is in use by {shown}{rest}")
+
+
+def check_disabled(record: PluginRecord, action: str) -> None:
+    """Refuse to change a running plugin. Errors: Conflict."""
+    if record.is_enabled:
+        raise Conflict(f"plugin {record.name} is enabled: disable it before you {action} it")
+
+
+async def _start(env: PluginsEnv, record: PluginRecord, timeout_s: float) -> None:
+    await run_to_completion(env.runner.start(record))
+    listening = wait_until_listening(env, record, timeout_s)
+    if problem := await wait_first(env.runner.wait(record), listening):
+        raise Internal(problem)
+
+
+async def _commit_enabled(env: PluginsEnv, record: PluginRecord) -> None:
+    await env.store.put(record)
+    start_supervisor(env, record)
+    publish_event(env, record, "enable")

@@ -1,0 +1,67 @@
+"""The dependencies of the operations on managed plugins."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from api.references import Reference
+from api.types.registry import AuthConfig
+from engine.events.bus import EventBus
+from engine.plugins.core.record import PluginRecord
+from engine.plugins.disk import PluginDisk
+from engine.plugins.store import PluginStore
+from engine.settings import LiveSettings
+from process.clock import Clock
+from registry.core.manifest import OciPlatform
+from registry.port import Registry
+
+
+class PluginRunner(Protocol):
+    """Runs the processes of plugins, which outlive the daemon."""
+
+    async def start(self, record: PluginRecord) -> None:
+        """Start a process in place of any earlier one, whose mounts stay. Errors: SkepError."""
+
+    def is_running(self, record: PluginRecord) -> bool:
+        """Return whether the plugin has a process."""
+
+    def is_listening(self, record: PluginRecord) -> bool:
+        """Return whether the plugin's socket accepts a connection."""
+
+    async def wait(self, record: PluginRecord) -> str:
+        """Wait until the process has exited, and return the reason."""
+
+    async def stop(self, record: PluginRecord) -> None:
+        """Stop the process, if any, and release the mounts; also after a failed `start`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PluginsEnv:
+    """The dependencies of the operations on managed plugins.
+
+    check_trust:  see `TrustEnforcer.check_plugin`.
+    list_users:   returns the volumes, networks and containers that hold one of these names.
+    supervisors:  the task of each enabled plugin, by its id.
+    """
+
+    settings: LiveSettings
+    store: PluginStore
+    disk: PluginDisk
+    runner: PluginRunner
+    registry: Registry
+    platform: OciPlatform
+    events: EventBus
+    clock: Clock
+    check_trust: Callable[[Reference, str, AuthConfig | None], Awaitable[list[str]]]
+    list_users: Callable[[Collection[str]], list[str]]
+    notify: Callable[[], None]
+    supervisors: dict[str, asyncio.Task[None]] = field(default_factory=dict)
+
+
+def publish_event(env: PluginsEnv, record: PluginRecord, action: str) -> None:
+    """Publish a plugin's event, and notify the catalog's subscribers."""
+    env.events.publish("plugin", action, record.id, {"name": record.name})
+    env.notify()

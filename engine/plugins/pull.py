@@ -1,0 +1,102 @@
+"""Fetch a plugin from a registry: an image manifest with a plugin's configuration."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from api.errors import InvalidArgument
+from api.http.bodies import build_json_decoder
+from api.ids import short_id
+from api.references import Reference, parse_normalized
+from api.types.plugins import PluginConfig
+from api.types.registry import AuthConfig
+from engine.core.images.pull_plan import choose_manifest
+from engine.images.progress import ProgressBar, ProgressOutput
+from engine.images.register import single_chunk
+from engine.plugins.content import open_blobs, unpack_rootfs
+from engine.plugins.core.config import CONFIG_MEDIA_TYPE, MAX_CONFIG_BYTES, check_config
+from engine.plugins.core.record import PluginContent
+from engine.plugins.env import PluginsEnv
+from registry.core.digest import algorithm_of, digest_of
+from registry.core.manifest import MAX_LAYERS, ImageIndex, Manifest, parse_manifest
+
+_decode_config = build_json_decoder(PluginConfig)
+
+
+@dataclass(frozen=True, slots=True)
+class ResolvedPlugin:
+    """A plugin in a registry. `digest` is that of the reference, so possibly of an index."""
+
+    reference: Reference
+    digest: str
+    manifest: Manifest
+    manifest_document: bytes
+    config: PluginConfig
+    config_document: bytes
+
+
+def parse_config(document: bytes) -> PluginConfig:
+    """Decode and validate config.json. Errors: InvalidArgument."""
+    try:
+        config: PluginConfig = _decode_config(document)
+    except InvalidArgument as error:
+        raise InvalidArgument(f"invalid plugin configuration: {error.message}") from error
+    check_config(config)
+    return config
+
+
+async def resolve_plugin(env: PluginsEnv, remote: str, auth: AuthConfig | None) -> ResolvedPlugin:
+    """Fetch a plugin's manifest and configuration. Errors: InvalidArgument, the registry's."""
+    reference = parse_normalized(remote).with_default_tag()
+    fetched = await env.registry.manifest(reference, auth)
+    digest, manifest = fetched.digest, parse_manifest(fetched.document)
+    if isinstance(manifest, ImageIndex):
+        entry = choose_manifest(manifest, env.platform)
+        fetched = await env.registry.manifest(reference.bare().with_digest(entry.digest), auth)
+        manifest = parse_manifest(fetched.document)
+    if isinstance(manifest, ImageIndex) or manifest.config.mediaType != CONFIG_MEDIA_TYPE:
+        raise InvalidArgument(
+            f"{reference.familiar} is not a plugin; for images, use `docker pull`"
+        )
+    if manifest.config.size > MAX_CONFIG_BYTES or len(manifest.layers) > MAX_LAYERS:
+        raise InvalidArgument(
+            f"a plugin may have {MAX_LAYERS} layers and {MAX_CONFIG_BYTES} bytes of configuration"
+        )
+    document = await env.registry.read_blob(reference, manifest.config, auth)
+    if digest_of(document, algorithm_of(manifest.config.digest)) != manifest.config.digest:
+        raise InvalidArgument(f"the configuration does not match {manifest.config.digest}")
+    return ResolvedPlugin(
+        reference, digest, manifest, fetched.document, parse_config(document), document
+    )
+
+
+async def pull_content(
+    env: PluginsEnv,
+    plugin: ResolvedPlugin,
+    directory: Path,
+    auth: AuthConfig | None,
+    progress: ProgressOutput,
+) -> PluginContent:
+    """Check the signature, then download and unpack a plugin. Errors: also UntrustedImage."""
+    reference, manifest = plugin.reference, plugin.manifest
+    for warning in await env.check_trust(reference, plugin.digest, auth):
+        progress.report_message(f"Warning: {warning}")
+    progress.report_message(f"Pulling from {reference.path}", reference.digest or reference.tag)
+    blobs = await open_blobs(directory)
+    for layer in manifest.layers:
+        bar = ProgressBar(progress, short_id(layer.digest), layer.size, "Downloading")
+        path, _ = blobs.partial(layer.digest)
+        await env.registry.download(reference, layer, auth, path, bar.on_progress)
+        await blobs.commit_partial(layer.digest, layer.size)
+        progress.report_step("Download complete", bar.item)
+    await unpack_rootfs(directory, [blobs.path(layer.digest) for layer in manifest.layers])
+    await blobs.ingest(single_chunk(plugin.config_document), manifest.config.digest)
+    manifest_digest, _ = await blobs.ingest(single_chunk(plugin.manifest_document))
+    progress.report_message(f"Digest: {plugin.digest}")
+    return PluginContent(
+        directory=directory.name,
+        reference=str(reference),
+        manifest_digest=manifest_digest,
+        config=plugin.config,
+    )

@@ -1,0 +1,50 @@
+"""Choose the adapters of managed plugins."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+
+from api.plugins.discovery import PluginDirectories
+from api.types.containers import HostConfig
+from engine.adapters.runtime.bundles import BundleDirectories
+from engine.adapters.runtime.conmon import Conmon
+from engine.adapters.runtime.runc import Runc
+from engine.containers.env import ContainersEnv
+from engine.containers.host_checks import resolve_cgroups_path
+from engine.plugins.catalog import PluginCatalog
+from engine.plugins.disk import PluginDisk
+from engine.plugins.env import PluginsEnv
+from engine.plugins.runner import ConmonPluginRunner
+from engine.plugins.store import PluginStore
+from engine.settings import LiveSettings, container_root_ids
+
+
+def create_plugins_env(containers: ContainersEnv, catalog: PluginCatalog) -> PluginsEnv:
+    """Return the environment of managed plugins, which is not yet restored."""
+    current = containers.settings.current
+    disk = PluginDisk(current.data_root, current.exec_root, container_root_ids(current))
+    # In the daemon's exec root, the restore of containers would remove plugins as leftovers.
+    private = LiveSettings(replace(current, exec_root=disk.run_directory))
+    runner = ConmonPluginRunner(
+        settings=containers.settings,
+        disk=disk,
+        monitor=Conmon(private),
+        runtime=Runc(private),
+        bundles=BundleDirectories(private),
+        kernel=containers.kernel,
+        resolve_cgroups_path=partial(resolve_cgroups_path, containers, HostConfig()),
+    )
+    return PluginsEnv(
+        settings=containers.settings,
+        store=PluginStore(disk, PluginDirectories(exec_root=current.exec_root)),
+        disk=disk,
+        runner=runner,
+        registry=containers.images.registry,
+        platform=containers.images.platform,
+        events=containers.events,
+        clock=containers.clock,
+        check_trust=containers.trust.check_plugin,
+        list_users=catalog.list_users,
+        notify=catalog.notify,
+    )
