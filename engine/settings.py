@@ -75,6 +75,7 @@ class Settings:
     data_root: Path = Path("/var/lib/skep")
     exec_root: Path = Path("/run/skep")
     api_sockets: tuple[str, ...] = ()
+    host_sockets_fd: int = -1  # a rootless daemon's channel to its supervisor
     debug: bool = False
     labels: tuple[str, ...] = ()
     generic_resources: tuple[GenericResource, ...] = ()
@@ -117,6 +118,8 @@ class Settings:
     init: bool = False
     init_path: str = ""
     cgroup_parent: str = ""
+    cgroup_driver: str = ""
+    selinux_enabled: bool = False
     default_shm_size: int = 64 << 20
     default_ulimits: Mapping[str, Ulimit] = field(default_factory=dict)
     no_new_privileges: bool = False
@@ -127,6 +130,8 @@ class Settings:
     cdi_spec_dirs: tuple[Path, ...] = (Path("/etc/cdi"), Path("/var/run/cdi"))
     default_cgroupns_mode: str = ""
 
+    docker_paths: bool = False
+    json_log_files: bool = False
     log_driver: str = "json-file"
     log_opts: Mapping[str, str] = field(default_factory=dict)
 
@@ -143,6 +148,11 @@ class Settings:
     max_concurrent_uploads: int = 5
     max_download_attempts: int = 5
     trust_policy: TrustPolicy | None = None
+
+    @property
+    def is_rootless(self) -> bool:
+        """Return whether the daemon runs in the namespaces of an unprivileged user."""
+        return self.host_sockets_fd >= 0
 
     @property
     def firewall_families(self) -> frozenset[int]:

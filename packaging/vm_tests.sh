@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Run tests in a small virtual machine with Debian's kernel: for features that the host's kernel lacks
-# (IPsec ESP, cgroup v2, other interfaces). Installs nothing: packages that are missing are
+# (IPsec ESP, cgroup v2, AppArmor, SELinux). Installs nothing: packages that are missing are
 # downloaded and unpacked below $VM_CACHE. The guest sees the host's root directory, read-only,
-# under an in-memory overlay; it has no external network.
-#   vm_tests.sh [ARGS...]       pytest with these arguments; encrypted networks without any
+# under an in-memory overlay; it has no external network. Its init is systemd.
+#   vm_tests.sh [ARGS...]       pytest with these arguments; without any, tests/vm and encrypted networks
 #   vm_tests.sh --shell 'CMD'   a bash command instead of pytest
 #   VM_CACHE    where packages go, build/vm by default
-#   VM_CPUS     2     VM_MEMORY   3G     VM_LIMIT    timeout in seconds, 1800
+#   VM_CPUS     2     VM_MEMORY   3G     VM_LIMIT    timeout of one boot in seconds, 3600
+#   VM_LSM      apparmor (the default) or selinux; a kernel runs only one of them
 #   VM_ACCEL    kvm or tcg; kvm if the CPU supports it. tcg is 10-20 times slower.
 # Needs Debian or Ubuntu, root, and busybox-static.
 set -euo pipefail
@@ -16,8 +17,9 @@ repository=$PWD
 cache=$(realpath -m "${VM_CACHE:-build/vm}")
 cpus=${VM_CPUS:-2}
 memory=${VM_MEMORY:-3G}
-limit=${VM_LIMIT:-1800}
-default_tests=(tests/integration/node/test_overlay_encryption.py tests/integration/cluster/test_encrypted_networks.py)
+limit=${VM_LIMIT:-3600}
+guest_packages=(systemd dbus dbus-user-session libpam-systemd apparmor secilc rootlesskit slirp4netns uidmap)
+default_tests=(tests/vm tests/integration/node/test_overlay_encryption.py tests/integration/cluster/test_encrypted_networks.py)
 
 fail() {
     echo "$*" >&2
@@ -73,6 +75,19 @@ fetch_qemu() {
     fi
 }
 
+fetch_guest_packages() { # only the guest gets them: on the host, apparmor would load profiles
+    local missing
+    missing=$(apt-get install -s --no-install-recommends --no-upgrade "${guest_packages[@]}" |
+        awk '/^Inst/ { print $2 }')
+    [ -e "$cache/guest.list" ] && [ "$(cat "$cache/guest.list")" = "$missing" ] && return
+    rm -rf "$cache/guest" "$cache/guest.list"
+    mkdir "$cache/guest"
+    # shellcheck disable=SC2086 # the package names must be split
+    [ -z "$missing" ] || unpack "$cache/guest" $missing
+    tar -C "$cache/guest" --exclude=./usr/share/{doc,locale,man} -cf "$cache/guest.tar" .
+    echo "$missing" >"$cache/guest.list"
+}
+
 qemu() {
     local found=$cache/qemu/usr
     if command -v qemu-system-x86_64 >/dev/null; then
@@ -122,33 +137,38 @@ INIT
     (cd "$root" && find . | busybox cpio -o -H newc 2>/dev/null | gzip -1 >"$cache/first.gz")
 }
 
-write_init() { # the first process on the real root; it runs the commands from standard input
-    shared=$(mktemp -d "$cache/run-XXXXXX")
-    trap 'rm -rf "$shared"' EXIT
+write_init() { # the first process on the real root; it has systemd run the commands from standard input
+    rm -f "$shared/status"
+    cp "$cache/guest.tar" "$shared/"
     cat >"$shared/start" <<'START'
-export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LANG=C.UTF-8
-mount -t proc proc /proc
-mount -t sysfs sysfs /sys
-mount -t devtmpfs dev /dev
-mkdir -p /dev/pts /dev/shm
-mount -t devpts -o newinstance,ptmxmode=0666 devpts /dev/pts
-ln -sf pts/ptmx /dev/ptmx
-mount -t tmpfs -o mode=1777 shm /dev/shm
+export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+tar -C / --keep-directory-symlink --no-overwrite-dir -xf /run/vm/guest.tar
 chmod 1777 /tmp
-mount -t cgroup2 cgroup2 /sys/fs/cgroup
-# As systemd does: enable controllers for child cgroups, and keep the root cgroup empty.
-echo '+cpu +cpuset +io +memory +pids' >/sys/fs/cgroup/cgroup.subtree_control
-mkdir /sys/fs/cgroup/system.slice
-echo $$ >/sys/fs/cgroup/system.slice/cgroup.procs
-mount -t bpf bpf /sys/fs/bpf 2>/dev/null
-ln -sf /proc/self/fd /dev/fd
-ip link set lo up
-hostname skep-vm
-ulimit -n 65536
-( . /run/vm/command )
-echo $? >/run/vm/status
-sync
-busybox poweroff -f
+chmod 755 /run
+# The guest has neither the host's disks nor its services, and is not a container.
+rm -f /etc/fstab /etc/hostname /etc/machine-id /.dockerenv
+touch /etc/machine-id
+echo skep-vm >/etc/hostname
+for directory in /etc/systemd/system /lib/systemd/system-generators \
+    /lib/systemd/system/{sysinit,sockets,timers}.target.wants; do
+    mkdir -p $directory
+    busybox mount -t tmpfs -o mode=755 empty $directory
+done
+grep -q ^messagebus: /etc/passwd || systemd-sysusers
+cat >/etc/systemd/system/tests.service <<'UNIT'
+[Unit]
+Wants=dbus.service systemd-journald.service
+After=dbus.service
+
+[Service]
+ExecStart=/bin/bash -c 'bash /run/vm/command; echo $? >/run/vm/status; sync; busybox poweroff -f'
+Environment=HOME=/root LANG=C.UTF-8 SKEP_TEST_VM=1
+StandardOutput=tty
+LimitNOFILE=65536
+TasksMax=infinity
+Delegate=yes
+UNIT
+exec /lib/systemd/systemd --unit=tests.service
 START
     cat >"$shared/command"
 }
@@ -171,7 +191,7 @@ accelerator() {
 emulated_cpu=max,erms=off,fsrm=off
 emulated_kernel="mitigations=off clocksource=tsc tsc=reliable no_timer_check"
 
-boot() {
+boot() { # boot LSM: return the exit status of the guest's command
     local accel cpu=$emulated_cpu kernel=$emulated_kernel
     accel=$(accelerator)
     if [ "$accel" = kvm ]; then
@@ -182,30 +202,42 @@ boot() {
         bash -c "$(declare -f qemu); cache='$cache'; qemu \"\$@\"" qemu \
         -accel "$accel" -cpu "$cpu" -smp "$cpus" -m "$memory" -nographic -no-reboot -nic none \
         -kernel "$cache"/kernel/boot/vmlinuz-* -initrd "$cache/first.gz" \
-        -append "console=ttyS0 quiet panic=-1 edd=off $kernel" \
+        -append "console=ttyS0 quiet panic=-1 edd=off lsm=yama,$1 $kernel" \
         -virtfs "local,path=/,mount_tag=root,security_model=none,readonly=on,multidevs=remap" \
         -virtfs "local,path=$cache/kernel/lib/modules,mount_tag=modules,security_model=none,readonly=on" \
         -virtfs "local,path=$shared,mount_tag=vm,security_model=none" </dev/null || true
+    return "$(cat "$shared/status" 2>/dev/null || echo 1)"
+}
+
+run_tests() { # run_tests LSM ARGS...
+    local lsm=$1 patience=1
+    shift
+    [ "$(accelerator)" = tcg ] && patience=10
+    write_init <<<"cd '$repository'; export PATH=$(dirname "${docker:-/bin/docker}"):\$PATH
+export SKEP_TEST_PATIENCE=${SKEP_TEST_PATIENCE:-$patience}
+.venv/bin/pytest -p no:cacheprovider -o timeout=$((120 * patience)) $(printf '%q ' "$@")"
+    boot "$lsm"
 }
 
 check_machine
 fetch_kernel
 fetch_qemu
+fetch_guest_packages
 version=$(basename "$cache"/kernel/lib/modules/*)
 make_initramfs
 # This takes seconds on the host, and minutes in the guest.
 .venv/bin/python -m compileall -q -x dashboard/web process api dashboard client protos transport pki registry signatures vault engine manager agent tests || true
 docker=$(packaging/docker_cli.sh || true)
+shared=$(mktemp -d "$cache/run-XXXXXX")
+trap 'rm -rf "$shared"' EXIT
 if [ "${1:-}" = --shell ]; then
     write_init <<<"cd '$repository'; $2"
+    boot "${VM_LSM:-apparmor}"
+elif [ $# -gt 0 ]; then
+    run_tests "${VM_LSM:-apparmor}" "$@"
 else
-    [ $# -gt 0 ] || set -- "${default_tests[@]}"
-    patience=1
-    [ "$(accelerator)" = tcg ] && patience=10
-    write_init <<<"cd '$repository'; export PATH=$(dirname "${docker:-/bin/docker}"):\$PATH
-export SKEP_TEST_PATIENCE=${SKEP_TEST_PATIENCE:-$patience}
-.venv/bin/pytest -p no:cacheprovider -o timeout=$((120 * patience)) $(printf '%q ' "$@")"
+    status=0
+    run_tests apparmor --ignore tests/vm/test_selinux.py "${default_tests[@]}" || status=$?
+    run_tests selinux tests/vm/test_selinux.py || status=$?
+    exit "$status"
 fi
-boot
-status=$(cat "$shared/status" 2>/dev/null || echo 1)
-exit "$status"

@@ -20,6 +20,7 @@ _REPEATABLE_FLAGS = {
     "insecure-registries": ("insecure-registry", "HOST"),
     "registry-mirrors": ("registry-mirror", "URL"),
     "cdi-spec-dirs": ("cdi-spec-dir", "DIR"),
+    "exec-opts": ("exec-opt", "KEY=VALUE"),
     "dns": ("dns", "IP"),
     "dns-opts": ("dns-opt", "OPTION"),
     "dns-search": ("dns-search", "DOMAIN"),

@@ -21,21 +21,18 @@ class UnsupportedKey(msgspec.Struct, frozen=True):
     """How to treat a key that Skep does not implement.
 
     `accepted_values` lists the values that are safe to ignore (None accepts all), and `explanation`
-    is the warning for them. Any other value is rejected with `rejection_reason`, unless the kernel
-    lacks `kernel_feature`, in which case dockerd ignores the key too. `flag` is the name of
-    dockerd's flag, or "" if there is no flag.
+    is the warning for them. Any other value is rejected with `rejection_reason`.
+    `flag` is the name of dockerd's flag, or "" if there is no flag.
     """
 
     explanation: str = ""
     accepted_values: tuple[object, ...] | None = None
     rejection_reason: str = ""
-    kernel_feature: str = ""
     flag: str = ""
     is_list: bool = False
     is_boolean: bool = False
 
 
-SELINUX = "SELinux"
 _NO_CONTAINERD = "there is no containerd"
 _ONLY_FALSE = (False,)
 _ONLY_ZERO = (0, "0")
@@ -77,13 +74,6 @@ UNSUPPORTED_KEYS: Mapping[str, UnsupportedKey] = {
         is_boolean=True,
     ),
     "deprecated-key-path": UnsupportedKey("dockerd ignores it, too"),
-    "exec-opts": UnsupportedKey(
-        "cgroups are created directly, even under systemd",
-        accepted_values=("native.cgroupdriver=cgroupfs", "native.cgroupdriver=systemd"),
-        rejection_reason="only native.cgroupdriver is known",
-        flag="exec-opt",
-        is_list=True,
-    ),
     "experimental": UnsupportedKey(
         "no feature depends on it", flag="experimental", is_boolean=True
     ),
@@ -111,15 +101,8 @@ UNSUPPORTED_KEYS: Mapping[str, UnsupportedKey] = {
     "restart": UnsupportedKey("containers have restart policies", flag="restart", is_boolean=True),
     "rootless": UnsupportedKey(
         accepted_values=_ONLY_FALSE,
-        rejection_reason="the daemon runs as root",
+        rejection_reason="only the flag selects this mode: run `skep daemon --rootless`",
         flag="rootless",
-        is_boolean=True,
-    ),
-    "selinux-enabled": UnsupportedKey(
-        accepted_values=_ONLY_FALSE,
-        rejection_reason="containers get no SELinux labels",
-        kernel_feature=SELINUX,
-        flag="selinux-enabled",
         is_boolean=True,
     ),
     "storage-driver": UnsupportedKey(
@@ -155,13 +138,10 @@ _REMOVED_KEYS = {
 
 
 def filter_unsupported(
-    options: Mapping[str, Any],
-    supported_keys: Collection[str],
-    absent_features: Collection[str] = (),
+    options: Mapping[str, Any], supported_keys: Collection[str]
 ) -> tuple[dict[str, Any], tuple[str, ...]]:
     """Return the supported options, and a warning for each ignored key.
 
-    `absent_features` are features, such as SELINUX, that the kernel does not have.
     Errors:  InvalidArgument: a refused value, or an unknown key.
     """
     supported: dict[str, Any] = {}
@@ -171,7 +151,7 @@ def filter_unsupported(
         if key in supported_keys:
             supported[key] = value
         elif key in UNSUPPORTED_KEYS:
-            warnings += _check_value(key, UNSUPPORTED_KEYS[key], value, absent_features)
+            warnings += _check_value(key, UNSUPPORTED_KEYS[key], value)
         else:
             unknown.append(key)
     if unknown:
@@ -179,9 +159,7 @@ def filter_unsupported(
     return supported, tuple(warnings)
 
 
-def _check_value(
-    key: str, unsupported: UnsupportedKey, value: Any, absent_features: Collection[str]
-) -> list[str]:
+def _check_value(key: str, unsupported: UnsupportedKey, value: Any) -> list[str]:
     """Return the warnings for an unsupported key. Errors: InvalidArgument for a rejected value."""
     values = value if isinstance(value, list) else [value]
     if unsupported.accepted_values is not None:
@@ -190,10 +168,6 @@ def _check_value(
                 item == accepted and type(item) is type(accepted)
                 for accepted in unsupported.accepted_values
             ):
-                if unsupported.kernel_feature in absent_features:
-                    return [
-                        f"{key} changes nothing: the kernel has no {unsupported.kernel_feature}"
-                    ]
                 raise InvalidArgument(
                     f"{key}: {format_value(item)} is not supported: {unsupported.rejection_reason}"
                 )

@@ -12,7 +12,7 @@ import msgspec
 from msgspec import UNSET
 
 from agent.core.daemon_json import decode, describe_type_error
-from agent.core.docker_keys import SELINUX, filter_unsupported
+from agent.core.docker_keys import filter_unsupported
 from agent.startup.engine_settings import (
     InvalidConfiguration,
     build_settings,
@@ -52,7 +52,6 @@ RELOADABLE = (
     "trust_policy",
 )
 
-_SELINUXFS = Path("/sys/fs/selinux")
 _BUILT_IN_SECCOMP_PROFILES = frozenset({"", "builtin", "unconfined"})
 _ANY_KERNEL = (6, 0)  # an arbitrary kernel version, used only to validate a seccomp profile
 _NOOP_FEATURES = {
@@ -110,7 +109,7 @@ def read_file(file: Path, *, must_exist: bool = False) -> dict[str, Any]:
     except InvalidArgument as error:
         raise InvalidConfiguration(f"{file}: {error.message}") from error
     try:
-        filter_unsupported(values, KEYS, _detect_absent_features())
+        filter_unsupported(values, KEYS)
     except InvalidArgument as error:
         raise InvalidConfiguration(f"{file}: {error.message}") from error
     return values
@@ -129,9 +128,7 @@ def build_config(
     """
     nonempty_values = {key: value for key, value in values.items() if not _is_empty(key, value)}
     try:
-        nonempty_values, ignored_key_warnings = filter_unsupported(
-            nonempty_values, KEYS, _detect_absent_features()
-        )
+        nonempty_values, ignored_key_warnings = filter_unsupported(nonempty_values, KEYS)
         options = msgspec.convert(nonempty_values, DaemonOptions)
     except msgspec.ValidationError as error:
         raise InvalidConfiguration(
@@ -190,10 +187,6 @@ def build_config(
 def apply_reload(current: Settings, new: Settings) -> Settings:
     """Return the settings in force after a reload."""
     return replace(current, **{name: getattr(new, name) for name in RELOADABLE})
-
-
-def _detect_absent_features() -> frozenset[str]:
-    return frozenset() if _SELINUXFS.is_dir() else frozenset({SELINUX})
 
 
 def _is_empty(key: str, value: object) -> bool:

@@ -38,8 +38,8 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     """The options from the configuration file and the flags; UNSET if given in neither.
 
     The names are dockerd's, except for allow-plain-tcp, allow-service-privileges, audit-log-*,
-    auto-unlock, dashboard, firewall-table, log-format, monitor-cgroup, monitor-path and
-    trust-policy.
+    auto-unlock, dashboard, docker-paths, firewall-table, json-log-files, log-format,
+    monitor-cgroup, monitor-path and trust-policy.
     """
 
     hosts: list[str] | UnsetType = UNSET
@@ -95,6 +95,8 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     init: bool | UnsetType = UNSET
     init_path: str | UnsetType = UNSET
     cgroup_parent: str | UnsetType = UNSET
+    exec_opts: list[str] | UnsetType = UNSET
+    selinux_enabled: bool | UnsetType = UNSET
     default_shm_size: str | int | UnsetType = UNSET
     default_ulimits: dict[str, Ulimit] | UnsetType = UNSET
     no_new_privileges: bool | UnsetType = UNSET
@@ -105,6 +107,8 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     cdi_spec_dirs: list[str] | UnsetType = UNSET
     features: dict[str, bool] | UnsetType = UNSET
     proxies: ProxyOptions | UnsetType = UNSET
+    docker_paths: bool | UnsetType = UNSET
+    json_log_files: bool | UnsetType = UNSET
     log_driver: str | UnsetType = UNSET
     log_opts: dict[str, str] | UnsetType = UNSET
     authorization_plugins: list[str] | UnsetType = UNSET

@@ -12,8 +12,9 @@ from msgspec.structs import replace
 
 from api.access.fields.references import ListedKind, check_reference, check_unlisted
 from api.access.ownership import check_name
-from api.access.rights import AdminRequired, Rights
+from api.access.rights import AdminRequired, Requirement, Rights
 from api.errors import AmbiguousPrefix, NoSuchNetwork, PermissionDenied
+from api.types.access import Entitlement
 from api.types.networks import EndpointSettings
 from engine.access.core.fields import list_binding_requirements
 from engine.access.holdings import (
@@ -32,6 +33,7 @@ from engine.core.runtime.mount_record import MountRecord
 from engine.images.access.views import restrict_to_container
 from engine.images.env import ImagesEnv
 from engine.networks.record import NetworkRecord
+from engine.security.core.mount_labels import PRIVATE, get_relabel_mode
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +81,9 @@ class UserAdmission:
         for mount in record.mounts:
             if mount.kind == "volume":
                 self._check_volume(record, mount)
+            if record.mount_label and self._is_foreign_relabel(record, mount):
+                field = f"relabelling the mount {mount.destination}"
+                rights.require_entitlements(stack, [Requirement(field, Entitlement.HOST_PATHS)])
         self.check_networks(record)
         rights.require_entitlements(stack, list_holdings(self.env, record, scope))
         rights.require_entitlements(stack, list_binding_requirements(host_config, scope))
@@ -125,6 +130,13 @@ class UserAdmission:
         check_name(rights, "volume", mount.volume, stack)
         check_unlisted(rights.scopes, "volume", mount.volume)
         check_own_labels(rights, mount.volume_labels or {}, stack)
+
+    def _is_foreign_relabel(self, record: ContainerRecord, mount: MountRecord) -> bool:
+        """Return whether `:z` or `:Z` could lock the host or another stack out of its files."""
+        mode = get_relabel_mode(mount, record.host_config)
+        if volume := self.env.volumes.store.find(mount.volume):
+            return mode == PRIVATE and volume.stack != record.stack
+        return mount.kind == "bind" and bool(mode)
 
     def _require_use(self, kind: ListedKind, stack: str, name: str, owner: str) -> None:
         has_scope = self.rights.get_scope(stack) is not None

@@ -73,6 +73,10 @@ class LinuxKernel:
 
     @cached_property
     def _features(self) -> KernelFeatures:
+        if linux.IS_ROOTLESS:
+            from engine.rootless.features import restrict_features  # noqa: PLC0415 - usually off
+
+            return restrict_features(read_features())
         return read_features()
 
 
@@ -96,8 +100,7 @@ def read_features() -> KernelFeatures:
         has_x32=linux.has_x32_abi(),
         has_apparmor=_read("/sys/module/apparmor/parameters/enabled").startswith("Y"),
         has_cgroup_namespace=Path("/proc/self/ns/cgroup").exists(),
-        # Always use cgroupfs: going through systemd costs a round trip per container.
-        has_systemd_cgroups=False,
+        has_systemd_cgroups=_can_reach_systemd(),
         has_ipv6=Path("/proc/sys/net/ipv6").is_dir(),
         may_raise_limits="CAP_SYS_RESOURCE" in capabilities,
         oom_score_adj=int(_read("/proc/self/oom_score_adj") or 0),
@@ -105,6 +108,12 @@ def read_features() -> KernelFeatures:
         online_mems=_read_cpuset("/sys/devices/system/node/online"),
         thermal_cpus=_list_cpus_with_thermal_throttle(),
     )
+
+
+def _can_reach_systemd() -> bool:
+    """Return whether runtimes can ask systemd for scopes: they send it pids over D-Bus."""
+    has_bus = os.path.exists("/run/dbus/system_bus_socket")
+    return has_bus and _SYSTEMD.is_dir() and _read("/proc/1/comm") == "systemd\n"
 
 
 def _read_capabilities() -> frozenset[str]:

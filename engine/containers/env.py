@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from engine.containers.live import LiveContainers
 from engine.containers.scopes import NodeScopes
@@ -16,6 +17,7 @@ from engine.ports.container_files import ContainerFiles
 from engine.ports.kernel import Kernel
 from engine.ports.log_delivery import LogDelivery
 from engine.ports.logs import LogFiles, LogRotator
+from engine.ports.plugins import Plugins
 from engine.ports.processes import ProcessLister
 from engine.ports.rootfs import Rootfs
 from engine.ports.runtime import Monitor, OciRuntime
@@ -24,6 +26,10 @@ from engine.settings import LiveSettings
 from engine.trust.enforcer import TrustEnforcer
 from engine.volumes.env import VolumesEnv
 from process.clock import Clock
+
+if TYPE_CHECKING:
+    from engine.security.apparmor import AppArmor
+    from engine.security.selinux import SELinux
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,4 +57,7 @@ class ContainersEnv:
     stats: StatsFiles
     archiver: Archiver
     trust: TrustEnforcer
+    plugins: Plugins | None = None
     scopes: NodeScopes = field(default_factory=NodeScopes)
+    apparmor: AppArmor | None = None
+    selinux: SELinux | None = None

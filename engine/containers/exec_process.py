@@ -73,6 +73,8 @@ def _build_spec_input(env: ContainersEnv, record: ContainerRecord, user: Process
         features=env.kernel.features(),
         namespaces=Namespaces(),
         cgroups_path="",
+        apparmor_profile=record.apparmor_profile,
+        process_label=record.process_label if env.selinux else "",
         default_ulimits=settings.default_ulimits,
         no_new_privileges=settings.no_new_privileges,
     )

@@ -20,6 +20,7 @@ from api.types.containers import (
 )
 from api.types.networks import EndpointSettings
 from engine.containers.env import ContainersEnv
+from engine.containers.log_source import get_log_path
 from engine.containers.record import ContainerRecord
 from engine.containers.render import published_ports, render_mount_points
 from engine.core.containers.container_state import LifecycleState, Status
@@ -106,12 +107,16 @@ def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerIn
         Args=record.args,
         State=_render_state(record.state, record.health),
         Image=record.image_id,
+        ImageManifestDescriptor=record.image_manifest or UNSET,
         ResolvConfPath=f"{directory}/resolv.conf" if has_started else "",
         HostnamePath=f"{directory}/hostname" if has_started else "",
         HostsPath=f"{directory}/hosts" if has_started else "",
-        LogPath=record.log_path,
+        LogPath=get_log_path(env, record),
         Name=f"/{record.name}",
         RestartCount=record.restart_count,
+        AppArmorProfile=record.apparmor_profile,
+        ProcessLabel=record.process_label,
+        MountLabel=record.mount_label,
         ExecIDs=[exec_id for exec_id, instance in live.execs.items() if not instance.ended.is_set()]
         or None,
         HostConfig=replace(

@@ -16,9 +16,15 @@ from api.types.networks import EndpointSettings
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import write_etc_files
 from engine.containers.events import publish_event
+from engine.containers.host_checks import with_cgroup_driver
 from engine.containers.live import LiveContainer
-from engine.containers.mounts import prepare_mounts
-from engine.containers.oci_spec import MountedRootfs, build_container_spec, prepare_rootfs
+from engine.containers.mounts import get_mount_label, prepare_mounts
+from engine.containers.oci_spec import (
+    MountedRootfs,
+    build_container_spec,
+    prepare_rootfs,
+    with_apparmor_profile,
+)
 from engine.containers.record import ContainerRecord
 from engine.containers.sandbox import open_network, static_endpoints
 from engine.containers.teardown import get_runtime, teardown
@@ -50,6 +56,7 @@ async def launch(
         await asyncio.shield(live.teardown)
         live.teardown = None
     try:
+        record = await with_apparmor_profile(env, record)
         sandbox, monitored = await _start_process(env, record, live)
         record = _with_running_state(env, record, sandbox, monitored)
     except BaseException as error:
@@ -76,6 +83,8 @@ async def _start_process(
         await asyncio.gather(
             write_etc_files(env, record, sandbox), env.bundles.write_config(record.id, spec)
         )
+        if env.selinux is not None:
+            await env.selinux.label_files(env, record, spec)
         stack.enter_context(live.mark_launching())
         monitored = await create()
         if links := {mount.destination: mount.link for mount in record.mounts if mount.link}:
@@ -93,7 +102,7 @@ async def _spawn_monitor(
     spec = MonitorSpec(
         container_id=record.id,
         bundle=await env.bundles.create(record.id, has_secrets=bool(record.secret_env)),
-        runtime=get_runtime(env, record.runtime),
+        runtime=with_cgroup_driver(env, get_runtime(env, record.runtime), record.host_config),
         log_path=Path(record.log_path) if record.log_path else None,
         tty=config.Tty,
         stdin=config.OpenStdin,
@@ -103,7 +112,7 @@ async def _spawn_monitor(
 
 
 async def _mount_rootfs(env: ContainersEnv, record: ContainerRecord) -> MountedRootfs:
-    root = await env.images.snapshotter.mount(record.id)
+    root = await env.images.snapshotter.mount(record.id, get_mount_label(env, record))
     await prepare_mounts(env, record, root)
     return await prepare_rootfs(env, record, root)
 

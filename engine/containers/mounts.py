@@ -68,11 +68,18 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
                 image_root = await env.volumes.pins.create_mount_point(
                     record.id, _IMAGE_PIN_OFFSET + index
                 )
-                await env.images.snapshotter.mount_view(mount.chain_ids, image_root)
+                await env.images.snapshotter.mount_view(
+                    mount.chain_ids, image_root, get_mount_label(env, record)
+                )
                 sources[mount.destination] = await _pin_subpath(
                     env, record.id, index, mount, image_root
                 )
     return sources
+
+
+def get_mount_label(env: ContainersEnv, record: ContainerRecord) -> str:
+    """Return the SELinux label of a container's files; "" while SELinux is not in use."""
+    return record.mount_label if env.selinux else ""
 
 
 async def pin_init(env: ContainersEnv, record: ContainerRecord, path: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import filterfalse
+from pathlib import PurePosixPath
 
 from msgspec import convert, to_builtins
 from msgspec.structs import replace
@@ -15,6 +16,7 @@ from engine.containers.endpoints import requests_only_none, resolve_endpoints
 from engine.containers.env import ContainersEnv
 from engine.containers.host_checks import check_host_config, default_cgroupns_mode
 from engine.containers.links import check_links
+from engine.containers.log_delivery import check_log_driver
 from engine.containers.log_source import render_tag
 from engine.containers.record import ContainerRecord
 from engine.core.containers import create_checks
@@ -30,7 +32,12 @@ from engine.core.runtime.environment import check_cwd
 from engine.core.runtime.mount_points import plan_mounts, volumes_from_names
 from engine.core.runtime.mount_record import MountRecord
 from engine.images.record import ImageRecord
+from engine.images.select_platform import describe_manifest
 from engine.networks.publish import may_publish
+from process.lazy_imports import lazy_imports
+
+with lazy_imports():
+    from engine.docker_files.core import redirect
 
 # Maps containerd's shim names to runtime names.
 _RUNTIME_BY_SHIM = {"io.containerd.runc.v2": "runc"}
@@ -52,6 +59,7 @@ async def build_record(
     if host_config.NetworkMode == "bridge" and requests_only_none(request.NetworkingConfig):
         host_config = replace(host_config, NetworkMode="none")
     create_checks.check(requested_config, host_config)
+    await check_log_driver(env, host_config.LogConfig.Type)
     config = merge(requested_config, image.config)
     config = replace(config, WorkingDir=config.WorkingDir and check_cwd(config.WorkingDir))
     create_checks.check(replace(config, Hostname=""), host_config)
@@ -75,6 +83,7 @@ async def build_record(
         created_ns=env.clock.now_ns(),
         image_id=image.id,
         image_ref=request.Image,
+        image_manifest=describe_manifest(image, env.images.store.find_index(request.Image)),
         chain_ids=image.chain_ids,
         config=replace(config, Hostname=_choose_hostname(env, config, host_config, container_id)),
         host_config=host_config,
@@ -88,6 +97,10 @@ async def build_record(
         runtime=host_config.Runtime,
     )
     render_tag(env, record)
+    if env.apparmor is not None:
+        warnings += await env.apparmor.list_warnings()
+    if env.selinux is not None:
+        record = await env.selinux.assign_labels(env, record)
     return record, warnings
 
 
@@ -138,6 +151,10 @@ def _plan_mounts(
         for ref in volumes_from_names(host_config)
     }
     mounts = _name_anonymous_volumes(plan_mounts(host_config, config.Volumes, volumes_from, adjust))
+    if (settings := env.settings.current).docker_paths:
+        mounts = redirect.redirect_mounts(
+            mounts, PurePosixPath(data_root), has_json_logs=settings.json_log_files
+        )
     return [_resolve_image_mount(env, mount) for mount in mounts]
 
 

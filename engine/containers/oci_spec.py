@@ -16,7 +16,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import etc_paths
 from engine.containers.host_checks import resolve_cgroups_path
 from engine.containers.links import with_link_environment
-from engine.containers.mounts import pin_init, resolve_sources
+from engine.containers.mounts import get_mount_label, pin_init, resolve_sources
 from engine.containers.record import ContainerRecord
 from engine.containers.secret_env import read_secret_env
 from engine.containers.user_namespace import find_joined_user_namespace, get_id_maps
@@ -55,6 +55,12 @@ async def prepare_rootfs(env: ContainersEnv, record: ContainerRecord, root: Path
         await env.rootfs.make_directory(root, cwd)
     user = await lookup_user(env, root, record.config.User, record.host_config.GroupAdd)
     return MountedRootfs(root, user)
+
+
+async def with_apparmor_profile(env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:
+    """Return the record with the profile of its next start. Errors: InvalidArgument, Internal."""
+    profile = await env.apparmor.resolve_profile(record.host_config) if env.apparmor else ""
+    return replace(record, apparmor_profile=profile)
 
 
 async def build_container_spec(
@@ -121,6 +127,9 @@ async def gather_spec_input(
         no_new_privileges=settings.no_new_privileges,
         seccomp_profile=_load_seccomp_profile(env),
         ids=get_id_maps(env, record),
+        apparmor_profile=record.apparmor_profile,
+        process_label=record.process_label if env.selinux else "",
+        mount_label=get_mount_label(env, record),
     )
 
 

@@ -9,6 +9,7 @@ from api.types.networks import EndpointSettings, PortBinding
 from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.health import HealthState
 from engine.core.runtime.mount_record import MountRecord
+from registry.core.manifest import Descriptor
 
 
 class ContainerRecord(Struct, frozen=True, kw_only=True):
@@ -54,6 +55,10 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     is_confined: bool = False
     requested_network_mode: str = ""
     is_restricted: bool = False
+    image_manifest: Descriptor | None = None
+    apparmor_profile: str = ""  # of the last start
+    process_label: str = ""  # SELinux
+    mount_label: str = ""
 
     @property
     def stack(self) -> str:

@@ -67,6 +67,9 @@ class BlobStore(Protocol):
     def read(self, digest: str) -> bytes:
         """Return a small blob (manifest, configuration). Errors: NotFound."""
 
+    def tail(self, digest: str, count: int) -> bytes:
+        """Return a blob's last bytes. Errors: NotFound."""
+
     def head(self, digest: str, count: int) -> bytes:
         """Return a blob's first bytes. Errors: NotFound."""
 
@@ -171,8 +174,8 @@ class Snapshotter(Protocol):
     async def prepare(self, container_id: str, chain_ids: Sequence[str]) -> None:
         """Create a rootfs with an empty writable layer; `chain_ids` start with the base layer."""
 
-    async def mount(self, container_id: str) -> Path:
-        """Mount a container's rootfs; return its path. Idempotent."""
+    async def mount(self, container_id: str, mount_label: str = "") -> Path:
+        """Mount a container's rootfs, with any SELinux label; return its path. Idempotent."""
 
     async def hold(self, container_id: str, chain_ids: Sequence[str]) -> None:
         """Protect the layers of a container's image mounts from deletion.
@@ -180,7 +183,9 @@ class Snapshotter(Protocol):
         The protection lasts until the container's rootfs is removed.
         """
 
-    async def mount_view(self, chain_ids: Sequence[str], target: Path) -> None:
+    async def mount_view(
+        self, chain_ids: Sequence[str], target: Path, mount_label: str = ""
+    ) -> None:
         """Mount layers read-only on an empty directory; `chain_ids` start with the base layer.
 
         Errors:  NotFound.

@@ -129,7 +129,7 @@ class _Snapshotter:
     async def prepare(self, container_id: str, chain_ids: Sequence[str]) -> None:
         self._machine.acquire("tree", container_id)
 
-    async def mount(self, container_id: str) -> Path:
+    async def mount(self, container_id: str, mount_label: str = "") -> Path:
         self._machine.acquire("mount", container_id)
         return self.root(container_id)
 

@@ -49,7 +49,7 @@ from engine.core.images.chain import chain_id
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.storage import Layer
 from process.atomic_files import fsync_paths, replace_file
-from process.linux import MS_RDONLY, mount
+from process.linux import IS_ROOTLESS, MS_RDONLY, ROOTLESS_OVERLAY_OPTIONS, mount
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
@@ -87,6 +87,8 @@ class OverlaySnapshotter:
             for name, value in _MOUNT_OPTIONS.items()
             if (_MODULE_PARAMETERS / name).exists()
         )
+        if IS_ROOTLESS:
+            self._options = ROOTLESS_OVERLAY_OPTIONS
         # Held while a mount resolves the short links, because the builder renames layers.
         self._rename_lock = Lock()
         self._inherit_lock = Lock()
@@ -147,13 +149,13 @@ class OverlaySnapshotter:
         links = [self._get_link(chain) for chain in reversed(chain_ids)]
         await self._prepare(container_id, links, [_DOCKERENV], durable=True)
 
-    async def mount(self, container_id: str) -> Path:
-        """Mount a container's rootfs; return its path. Idempotent."""
+    async def mount(self, container_id: str, mount_label: str = "") -> Path:
+        """Mount a container's rootfs, with any SELinux label; return its path. Idempotent."""
         try:
             await self._inherit_attributes(self._rootfs_links.get(container_id, ()))
         except SkepError as error:  # not fatal: only implicit directories' attributes are affected
             log.warning("layers.not_settled", container_id=container_id, reason=error.message)
-        await self._run(self._mount, container_id)
+        await self._run(self._mount, container_id, mount_label)
         return self.root(container_id)
 
     async def hold(self, container_id: str, chain_ids: Sequence[str]) -> None:
@@ -165,14 +167,16 @@ class OverlaySnapshotter:
         self._view_links[container_id] = links
         await self._run(self._write_views, container_id, links)
 
-    async def mount_view(self, chain_ids: Sequence[str], target: Path) -> None:
+    async def mount_view(
+        self, chain_ids: Sequence[str], target: Path, mount_label: str = ""
+    ) -> None:
         """Mount layers read-only on an empty directory; `chain_ids` start with the base layer.
 
         Errors:  NotFound.
         """
         links = [self._get_link(chain_id) for chain_id in reversed(chain_ids)]
         await self._inherit_attributes(links)
-        await self._run(self._mount_view, links, target)
+        await self._run(self._mount_view, links, target, mount_label)
 
     async def unmount(self, container_id: str) -> None:
         """Undo `mount`, if mounted."""
@@ -341,7 +345,7 @@ class OverlaySnapshotter:
             self._trash.discard(staging)
             raise
 
-    def _mount(self, container_id: str) -> None:
+    def _mount(self, container_id: str, mount_label: str) -> None:
         directory = self._roots / container_id
         merged = directory / "merged"
         if merged.stat().st_dev != directory.stat().st_dev:
@@ -353,7 +357,7 @@ class OverlaySnapshotter:
         base = f"../roots/{container_id}"
         data = f"lowerdir={lower},upperdir={base}/upper,workdir={base}/work{self._options}"
         with self._rename_lock:
-            mount("overlay", merged, "overlay", 0, data)
+            mount("overlay", merged, "overlay", 0, data + _format_context(mount_label))
 
     def _get_link(self, chain_id: str) -> str:
         if chain_id not in self._link_by_chain:
@@ -363,12 +367,13 @@ class OverlaySnapshotter:
     def _write_views(self, container_id: str, links: Sequence[str]) -> None:
         replace_file(self._roots / container_id / "views", "\n".join(links).encode())
 
-    def _mount_view(self, links: Sequence[str], target: Path) -> None:
+    def _mount_view(self, links: Sequence[str], target: Path, mount_label: str = "") -> None:
         # Without an upper directory, overlayfs requires at least two lower directories.
         lower = ":".join([*(f"l/{link}" for link in links), self._ensure_empty_layer()])
         if links:
+            data = f"lowerdir={lower}{self._options}{_format_context(mount_label)}"
             with self._rename_lock:
-                mount("overlay", target, "overlay", MS_RDONLY, f"lowerdir={lower}{self._options}")
+                mount("overlay", target, "overlay", MS_RDONLY, data)
 
     def _ensure_empty_layer(self) -> str:
         empty = self._layers / "empty"
@@ -415,6 +420,11 @@ def _translate_errors() -> Iterator[None]:
         if error.errno in {errno.ENOSPC, errno.EDQUOT}:
             raise NoSpaceLeft(str(error.filename)) from error
         raise Internal(f"overlay storage: {error}") from error
+
+
+def _format_context(mount_label: str) -> str:
+    """Return the mount option that gives all files one SELinux label."""
+    return f',context="{mount_label}"' if mount_label else ""
 
 
 def _read_links(file: Path) -> list[str]:

@@ -209,6 +209,8 @@ def _delete_directly(directory: Path) -> bool:
         return False
     if pidfd.start_time(state.init_process_pid) == state.init_process_start:
         return False
+    if any(path.endswith(".scope") for path in state.cgroup_paths.values()):
+        return False  # the runtime waits until systemd has stopped the scope, and freed its name
     if not state.cgroup_paths or not _remove_cgroups(state.cgroup_paths):
         return False
     shutil.rmtree(directory, ignore_errors=True)

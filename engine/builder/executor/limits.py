@@ -26,7 +26,8 @@ async def limit_resources(env: BuildEnv, host_config: HostConfig) -> AsyncIterat
     if limits == CgroupLimits():
         yield host_config
         return
-    path = resolve_cgroups_path(env.containers, host_config, f"build-{secrets.token_hex(16)}")
+    name = f"build-{secrets.token_hex(16)}"
+    path = resolve_cgroups_path(env.containers, host_config, name, may_use_systemd=False)
     async with env.cgroups.create(path, limits):
         yield replace(host_config, CgroupParent=path)
 

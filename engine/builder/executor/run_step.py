@@ -24,6 +24,7 @@ from engine.builder.executor.step_container import (
 )
 from engine.builder.plan.steps import RunCommand
 from engine.builder.snapshots.mount_points import MountStub
+from engine.containers.host_checks import with_cgroup_driver
 from engine.containers.oci_spec import MountedRootfs, lookup_user
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
@@ -124,10 +125,11 @@ async def _run_container(
     spec = await create_runtime_spec(
         env.containers, container, rootfs, sandbox, [*run_mounts.mounts, *etc_mounts]
     )
+    runtime = get_runtime(env.containers, container.runtime)
     request = RunRequest(
         container_id=container.id,
         bundle=bundle,
-        runtime=get_runtime(env.containers, container.runtime),
+        runtime=with_cgroup_driver(env.containers, runtime, container.host_config),
         files=render_etc_files(env.containers, container, sandbox),
     )
     try:

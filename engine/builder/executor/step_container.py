@@ -19,7 +19,7 @@ from engine.builder.plan.steps import RunCommand
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import render_resolv_conf
 from engine.containers.host_checks import check_host_config, default_cgroupns_mode
-from engine.containers.oci_spec import MountedRootfs, gather_spec_input
+from engine.containers.oci_spec import MountedRootfs, gather_spec_input, with_apparmor_profile
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.etc_files import build_hosts_file
@@ -115,6 +115,7 @@ async def create_runtime_spec(
     mounts: Sequence[SpecMount],
 ) -> dict[str, Any]:
     """Return the container's OCI runtime spec. Errors: InvalidArgument, SliceNotActive."""
+    container = await with_apparmor_profile(env, container)
     inputs = await gather_spec_input(env, container, rootfs, sandbox, list(mounts))
     return build_spec(dataclasses.replace(inputs, files={}))
 

@@ -24,6 +24,7 @@ class SecurityOptions:
     seccomp: str = ""
     apparmor: str = ""
     labels: tuple[str, ...] = ()
+    is_label_disabled: bool = False
     unmasked: bool = False
     writable_cgroups: bool = False
 
@@ -43,8 +44,8 @@ def parse_security_options(
         if option == "writable-cgroups":
             parsed = replace(parsed, writable_cgroups=True)
             continue
-        if option == "disable":
-            parsed = replace(parsed, labels=())
+        if option in {"disable", "label=disable", "label:disable"}:
+            parsed = replace(parsed, labels=(), is_label_disabled=True)
             continue
         separator = "=" if "=" in option else ":"
         key, separator_found, value = option.partition(separator)
@@ -54,7 +55,9 @@ def parse_security_options(
     return parsed
 
 
-def profile_warnings(options: SecurityOptions, features: KernelFeatures) -> list[str]:
+def profile_warnings(
+    options: SecurityOptions, features: KernelFeatures, *, has_selinux: bool = False
+) -> list[str]:
     """Return warnings about requested profiles that do not take effect.
 
     Like Docker, Skep ignores AppArmor profiles and SELinux labels if the kernel does not use them.
@@ -64,7 +67,7 @@ def profile_warnings(options: SecurityOptions, features: KernelFeatures) -> list
         warnings.append(
             f"AppArmor is not enabled on this host: the profile {options.apparmor} is not applied."
         )
-    if options.labels:
+    if options.labels and not has_selinux:
         labels_text = ", ".join(options.labels)
         warnings.append(f"SELinux is not in use: the label options {labels_text} are not applied.")
     return warnings
@@ -77,7 +80,9 @@ def _apply_option(parsed: SecurityOptions, key: str, value: str, option: str) ->
         case "apparmor":
             return replace(parsed, apparmor=value)
         case "label":
-            return replace(parsed, labels=() if value == "disable" else (*parsed.labels, value))
+            return replace(
+                parsed, labels=() if parsed.is_label_disabled else (*parsed.labels, value)
+            )
         case "no-new-privileges":
             return replace(parsed, no_new_privileges=_parse_bool(value, option))
         case "writable-cgroups":

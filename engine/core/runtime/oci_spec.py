@@ -33,7 +33,7 @@ from engine.core.runtime.oci_security import (
     parse_security_options,
     readonly_paths,
 )
-from engine.core.runtime.slices import is_slice, slice_path
+from engine.core.runtime.slices import build_scope_annotations, is_scope, is_slice, slice_path
 from engine.core.runtime.sysctls import resolve_sysctls
 from engine.core.runtime.users import ProcessUser
 
@@ -98,6 +98,9 @@ class SpecInput:
     no_new_privileges: bool = False
     seccomp_profile: str = ""
     ids: IdMaps | None = None
+    apparmor_profile: str = ""  # by default, the profile in the security options
+    process_label: str = ""  # SELinux
+    mount_label: str = ""
 
 
 def build_spec(inputs: SpecInput) -> dict[str, Any]:
@@ -128,6 +131,11 @@ def build_spec(inputs: SpecInput) -> dict[str, Any]:
     }
     if inputs.namespaces.uts != HOST and not inputs.namespaces.uts:
         spec["hostname"] = inputs.hostname
+    if inputs.mount_label:
+        spec["linux"]["mountLabel"] = inputs.mount_label
+    if is_scope(inputs.cgroups_path):
+        properties = build_scope_annotations(spec["linux"]["resources"])
+        spec["annotations"] = properties | spec["annotations"]
     return spec
 
 
@@ -169,7 +177,7 @@ def build_exec_process(
         "noNewPrivileges": options.no_new_privileges,
         "rlimits": _build_rlimits(host_config.Ulimits, container.default_ulimits),
     }
-    _set_apparmor_profile(process, host_config, options, container.features)
+    _set_security_profiles(process, container, options)
     _set_console(process, console_size, tty=tty)
     return process
 
@@ -194,7 +202,7 @@ def _build_process(
     # Lowering oom_score_adj needs CAP_SYS_RESOURCE. Without it, inherit the value by default.
     if host_config.OomScoreAdj or inputs.features.may_raise_limits:
         process["oomScoreAdj"] = host_config.OomScoreAdj
-    _set_apparmor_profile(process, host_config, options, inputs.features)
+    _set_security_profiles(process, inputs, options)
     _set_console(process, host_config.ConsoleSize, tty=config.Tty)
     return process
 
@@ -210,6 +218,7 @@ def cgroups_path(parent: str, container_id: str, *, systemd: bool) -> str:
             raise InvalidArgument(
                 'cgroup-parent for systemd cgroup should be a valid slice named as "xxx.slice"'
             )
+        slice_path(parent or "system.slice")  # validates the name
         return f"{parent or 'system.slice'}:skep:{container_id}"
     if is_slice(parent):
         parent = slice_path(parent)
@@ -255,7 +264,7 @@ def _build_linux(
             own_network=inputs.own_network and namespaces.network != HOST,
             own_ipc=not namespaces.ipc,
             own_uts=not namespaces.uts,
-            **({"max_gid": inputs.ids.groups.count - 1} if inputs.ids else {}),
+            max_gid=inputs.ids.groups.count - 1 if inputs.ids else inputs.features.max_gid,
         ),
         "maskedPaths": masked_paths(host_config, options, inputs.features),
         "readonlyPaths": readonly_paths(host_config, options),
@@ -363,17 +372,16 @@ def _build_rlimits(
     ]
 
 
-def _set_apparmor_profile(
-    process: dict[str, Any],
-    host_config: HostConfig,
-    options: SecurityOptions,
-    features: KernelFeatures,
+def _set_security_profiles(
+    process: dict[str, Any], inputs: SpecInput, options: SecurityOptions
 ) -> None:
+    if inputs.process_label:
+        process["selinuxLabel"] = inputs.process_label
     # As in Docker, the profile is ignored if the kernel lacks AppArmor. `docker create` warns.
-    if not features.has_apparmor:
+    if not inputs.features.has_apparmor or inputs.host_config.Privileged:
         return
-    if options.apparmor and options.apparmor != "unconfined" and not host_config.Privileged:
-        process["apparmorProfile"] = options.apparmor
+    if (profile := inputs.apparmor_profile or options.apparmor) not in {"", "unconfined"}:
+        process["apparmorProfile"] = profile
 
 
 def _set_console(process: dict[str, Any], size: Sequence[int] | None, *, tty: bool) -> None:

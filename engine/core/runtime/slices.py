@@ -1,11 +1,15 @@
-"""Paths of systemd's slices in the cgroup hierarchy.
+"""The systemd cgroup driver: its choice, the paths of slices, and the properties of scopes.
 
 Source:  systemd.slice(5): dashes separate the levels of the hierarchy; `-.slice` is the root.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Any
+
 from api.errors import InvalidArgument
+from engine.core.runtime.kernel_features import KernelFeatures
 
 _SUFFIX = ".slice"
 
@@ -34,3 +38,30 @@ def slice_path(name: str) -> str:
         raise InvalidArgument(f"cgroup-parent: {name} is not a valid name of a slice")
     levels = ("-".join(parts[:count]) for count in range(1, len(parts) + 1))
     return "".join(f"/{level}{_SUFFIX}" for level in levels)
+
+
+def choose_cgroup_driver(configured: str, parent: str, features: KernelFeatures) -> str:
+    """Return "systemd" or "cgroupfs" for the containers below a cgroup parent.
+
+    As in Docker, systemd is the default on cgroup v2. It cannot create a cgroup below a path.
+    """
+    is_wanted = configured == "systemd" or (not configured and features.cgroup_version == 2)
+    is_possible = features.has_systemd_cgroups and (not parent or is_slice(parent))
+    return "systemd" if is_wanted and is_possible else "cgroupfs"
+
+
+def is_scope(cgroups_path: str) -> bool:
+    """Return whether an OCI `cgroupsPath` names a scope of systemd: SLICE:PREFIX:NAME."""
+    return bool(cgroups_path) and not cgroups_path.startswith("/")
+
+
+def build_scope_annotations(resources: Mapping[str, Any]) -> dict[str, str]:
+    """Return the properties of a container's scope that runc does not derive from its limits."""
+    # A failed scope would keep its name, which the container needs at its next start.
+    properties = {"CollectMode": "'inactive-or-failed'"}
+    if "pids" not in resources:  # otherwise DefaultTasksMax applies
+        properties["TasksMax"] = f"uint64 {2**64 - 1}"
+    memory = resources.get("memory", {})
+    if "swap" in memory and memory["swap"] == memory["limit"]:  # runc 1.1 omits a limit of 0
+        properties["MemorySwapMax"] = "uint64 0"
+    return {f"org.systemd.property.{name}": value for name, value in properties.items()}

@@ -11,7 +11,6 @@ import pytest
 from agent.cli.daemon_flags import FILE_ONLY_KEYS, add_flags, flags_to_config
 from agent.cli.daemon_help import HELP
 from agent.core.docker_keys import (
-    SELINUX,
     UNSUPPORTED_KEYS,
     UnsupportedKey,
     filter_unsupported,
@@ -20,7 +19,6 @@ from agent.core.docker_keys import (
 from agent.startup.config import build_config, read_config
 from agent.startup.engine_settings import InvalidConfiguration
 from agent.startup.options import KEYS
-from api.errors import InvalidArgument
 
 DOCS = Path(__file__).parents[4] / "docs"
 
@@ -94,6 +92,7 @@ ACCEPTED = {
 REFUSED = {
     "quota": ({"storage-opts": ["overlay2.size=10G"]}, "no quota on disk"),
     "driver": ({"storage-driver": "btrfs"}, "btrfs is not supported: layers are on overlayfs"),
+    "exec option": ({"exec-opts": ["isolation=process"]}, "native.cgroupdriver=systemd"),
     "graph": ({"graph": "/data"}, "graph: it is data-root now"),
     "typing error": ({"log-drivers": "local"}, "did you mean log-driver?"),
 }
@@ -127,15 +126,10 @@ def test_ignored_key_produces_warning() -> None:
     ] == list(config.warnings)
 
 
-def test_selinux_matters_where_the_kernel_has_it() -> None:
-    """Elsewhere dockerd only warns."""
-    options = {"selinux-enabled": True}
+def test_selinux_and_the_cgroup_driver_become_settings() -> None:
+    settings = build_config({"selinux-enabled": True, **ACCEPTED["kubernetes"]}).settings
 
-    with pytest.raises(InvalidArgument, match="containers get no SELinux labels"):
-        filter_unsupported(options, KEYS)
-
-    lines = ("selinux-enabled changes nothing: the kernel has no SELinux",)
-    assert ({}, lines) == filter_unsupported(options, KEYS, {SELINUX})
+    assert (settings.selinux_enabled, settings.cgroup_driver) == (True, "systemd")
 
 
 def test_proxies_become_variables_and_are_not_logged() -> None:
@@ -189,8 +183,6 @@ def describe(key: UnsupportedKey) -> str:
     values = ", ".join(f"`{text}`" for text in texts)
     if not values:
         return f"refused: {key.rejection_reason}"
-    if key.kernel_feature:
-        values += f", and any value where the kernel has no {key.kernel_feature},"
     accepted = f"{values} accepted" + (f": {key.explanation}" if key.explanation else "")
     return f"{accepted}; else refused: {key.rejection_reason}"
 

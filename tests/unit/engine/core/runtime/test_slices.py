@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from api.errors import InvalidArgument
+from engine.core.runtime.kernel_features import KernelFeatures
 from engine.core.runtime.oci_spec import cgroups_path
-from engine.core.runtime.slices import slice_path
+from engine.core.runtime.slices import choose_cgroup_driver, slice_path
 
 
 @pytest.mark.parametrize(
@@ -32,3 +33,26 @@ def test_an_empty_part_is_refused(name: str) -> None:
 
 def test_cgroup_parent_path_is_used_unchanged() -> None:
     assert "/x/a-b.slice/c1" == cgroups_path("/x/a-b.slice", "c1", systemd=False)
+
+
+@pytest.mark.parametrize(
+    ("configured", "parent", "version", "has_systemd", "driver"),
+    [
+        ("", "", 2, True, "systemd"),
+        ("", "apps.slice", 2, True, "systemd"),
+        ("systemd", "", 1, True, "systemd"),
+        ("", "", 1, True, "cgroupfs"),
+        ("cgroupfs", "", 2, True, "cgroupfs"),
+        ("systemd", "/apps", 2, True, "cgroupfs"),
+        ("systemd", "", 2, False, "cgroupfs"),
+    ],
+)
+def test_systemd_driver_is_chosen_only_where_it_works(
+    configured, parent, version, has_systemd, driver
+):
+    features = KernelFeatures(
+        cgroup_version=version, has_systemd_cgroups=has_systemd, controllers=frozenset(),
+        capabilities=frozenset(), cpus=1, memory_bytes=1, kernel=(6, 1), architecture="x86_64",
+    )  # fmt: skip
+
+    assert choose_cgroup_driver(configured, parent, features) == driver

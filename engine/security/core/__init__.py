@@ -1,0 +1,1 @@
+"""Decisions about AppArmor profiles and SELinux labels, without I/O."""

@@ -1,0 +1,72 @@
+"""The default AppArmor profile, and the choice of a container's profile.
+
+Source:  apparmor.d(5).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from api.errors import InvalidArgument
+
+DEFAULT_PROFILE = "skep-default"
+DOCKER_PROFILE = "docker-default"
+UNCONFINED = "unconfined"
+
+# It has no includes, so that it needs only the parser and means the same on every distribution.
+PROFILE_TEXT = """\
+profile skep-default flags=(attach_disconnected, mediate_deleted) {
+  # Namespaces, capabilities and seccomp limit these.
+  capability,
+  file,
+  network,
+  unix,
+
+  # A new mount would give the paths below other names.
+  deny mount,
+  deny pivot_root,
+  umount,
+
+  # The host may signal and inspect a container; a container reaches only containers.
+  signal receive,
+  signal send peer=skep-default,
+  ptrace (readby, tracedby),
+  ptrace (read, trace) peer=skep-default,
+
+  # The kernel's memory, firmware tables and energy counters.
+  deny /proc/{kcore,sysrq-trigger} rw,
+  deny /sys/{firmware,kernel/security,devices/virtual/powercap}/** rw,
+
+  # The host's settings. /proc/PID, /proc/sys/net, /proc/sys/kernel/shm* and /sys/fs/cgroup
+  # belong to the container's namespaces, and stay writable.
+  deny /proc/* w,
+  deny /proc/{acpi,asound,bus,driver,dynamic_debug,fs,irq,scsi}/** w,
+  deny /proc/sys/[^kn]** w,
+  deny /proc/sys/kernel/{[^s],s[^h]}** w,
+  deny /sys/{[^f],f[^s],fs/[^c],fs/c[^g]}** w,
+}
+"""
+
+
+def parse_loaded_profiles(text: str) -> frozenset[str]:
+    """Return the names in the kernel's list, whose lines have the form `NAME (MODE)`."""
+    return frozenset(line.rpartition(" (")[0] for line in text.splitlines())
+
+
+def choose_profile(requested: str, loaded: Collection[str] | None, *, is_privileged: bool) -> str:
+    """Return a container's profile; `loaded` is None if the kernel's list cannot be read.
+
+    Errors:  InvalidArgument if a custom profile is not loaded.
+    """
+    if is_privileged or requested == UNCONFINED:
+        return UNCONFINED
+    if requested in {"", DEFAULT_PROFILE}:
+        return DEFAULT_PROFILE
+    is_plain_name = not {":", "&"} & set(requested)  # neither in a namespace nor stacked
+    if loaded is None or requested in loaded or not is_plain_name:
+        return requested
+    if requested == DOCKER_PROFILE:
+        return DEFAULT_PROFILE
+    raise InvalidArgument(
+        f"the AppArmor profile {requested} is not loaded: load it with apparmor_parser -r FILE"
+    )

@@ -1,0 +1,100 @@
+"""Compute the SELinux labels of a container: `user:role:type:level`.
+
+All containers have the same types. A level with two categories of its own (multi-category
+security, MCS) separates each container from the others.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
+
+from api.errors import Conflict, InvalidArgument
+from api.types.containers import HostConfig
+from engine.core.runtime.oci_security import parse_security_options
+
+_CATEGORIES = 1024
+LEVEL_COUNT = math.comb(_CATEGORIES, 2)
+_FIELDS = ("user", "role", "type", "level")
+# A label becomes a mount option, so it must not contain quotes.
+_OPTION = re.compile(r"(?:user|role|type|filetype):[\w.-]+|level:s\d[sc\d:,.-]*", re.ASCII)
+
+
+class ContainerLabels(NamedTuple):
+    """The labels of a container's processes and files. Without `process`, it is not confined."""
+
+    process: str
+    mount: str
+
+
+def parse_contexts(text: str) -> ContainerLabels:
+    """Return the labels in a policy's `lxc_contexts`; by default, those of container-selinux."""
+    labels = dict(re.findall(r'^\s*(\w+)\s*=\s*"?((?:[\w.]+:){3}[^"\s]+)', text, re.MULTILINE))
+    return ContainerLabels(
+        labels.get("process", "system_u:system_r:container_t:s0"),
+        labels.get("file", "system_u:object_r:container_file_t:s0"),
+    )
+
+
+def find_free_level(start: int, used_labels: Collection[str]) -> tuple[int, str]:
+    """Return the number and text of the first unused level from `start` on. Errors: Conflict."""
+    used = {label.split(":", 3)[-1] for label in used_labels}
+    for offset in range(LEVEL_COUNT):
+        number = (start + offset) % LEVEL_COUNT
+        # The pairs are numbered in the order (0, 1), (0, 2), (1, 2), (0, 3), …
+        high = (1 + math.isqrt(1 + 8 * number)) // 2
+        level = f"s0:c{number - math.comb(high, 2)},c{high}"
+        if level not in used:
+            return number, level
+    raise Conflict("all SELinux levels are in use: remove some containers")
+
+
+def choose_labels(
+    host_config: HostConfig,
+    defaults: ContainerLabels,
+    free_level: str,
+    joined: Sequence[ContainerLabels] = (),
+) -> ContainerLabels:
+    """Return a new container's labels. `joined` are those of its PID and IPC namespaces' owners.
+
+    Errors:  InvalidArgument.
+    """
+    options = parse_security_options(host_config.SecurityOpt, no_new_privileges=False)
+    fields = {"level": free_level, **dict(map(_parse_option, options.labels))}
+    process = _with_fields(defaults.process, **fields)
+    mount = _with_fields(
+        defaults.mount,
+        user=fields.get("user", ""),
+        type=fields.get("filetype", ""),
+        level=fields["level"],
+    )
+    if options.labels:
+        return ContainerLabels(process, mount)
+    is_on_host = host_config.Privileged or "host" in {host_config.PidMode, host_config.IpcMode}
+    if options.is_label_disabled or is_on_host:
+        return ContainerLabels("", mount)
+    if len({labels.process for labels in joined}) > 1:
+        raise InvalidArgument("--pid and --ipc name containers with different SELinux labels")
+    return joined[0] if joined else ContainerLabels(process, mount)
+
+
+def to_shared(label: str) -> str:
+    """Return a file label without categories, which every container may use."""
+    return _with_fields(label, level="s0")
+
+
+def _parse_option(option: str) -> tuple[str, str]:
+    if not _OPTION.fullmatch(option):
+        raise InvalidArgument(
+            f'bad label option "{option}": write disable, or user, role, type, level or filetype '
+            "with a colon and a value, such as level:s0:c100,c200"
+        )
+    name, _, value = option.partition(":")
+    return name, value
+
+
+def _with_fields(label: str, **fields: str) -> str:
+    parts = zip(_FIELDS, label.split(":", 3), strict=True)
+    return ":".join(fields.get(name) or value for name, value in parts)

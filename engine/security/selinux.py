@@ -1,0 +1,162 @@
+"""Assign SELinux labels to containers, and label their mounts before each start."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import re
+import secrets
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from msgspec.structs import replace
+
+from api.access.fields.mounts import is_bind_volume
+from api.errors import Internal, InvalidArgument
+from engine.containers.etc_files import etc_paths
+from engine.containers.record import ContainerRecord
+from engine.core.containers.create_checks import joined_container
+from engine.core.runtime.mount_record import MountRecord
+from engine.security.core.labels import (
+    LEVEL_COUNT,
+    ContainerLabels,
+    choose_labels,
+    find_free_level,
+    parse_contexts,
+    to_shared,
+)
+from engine.security.core.mount_labels import PRIVATE, get_relabel_mode, is_system_path
+from engine.security.file_labels import read_label, relabel_tree, set_label
+from process.tasks import finish_in_thread
+
+if TYPE_CHECKING:
+    from engine.containers.env import ContainersEnv
+
+_CONTEXT_FILE = Path("/sys/fs/selinux/context")
+
+
+def detect_selinux() -> SELinux | None:
+    """Return the host's SELinux module, or None unless it has a policy and may be used."""
+    has_policy = ":" in _read("/proc/self/attr/current")
+    if not has_policy or not os.access(_CONTEXT_FILE, os.W_OK):
+        return None
+    match = re.search(r'^\s*SELINUXTYPE="?([\w.-]+)', _read("/etc/selinux/config"), re.MULTILINE)
+    policy = match[1] if match else "targeted"
+    return SELinux(parse_contexts(_read(f"/etc/selinux/{policy}/contexts/lxc_contexts")))
+
+
+class SELinux:
+    """The SELinux module of the host's kernel. The containers' records hold the levels in use."""
+
+    def __init__(self, defaults: ContainerLabels, context_file: Path = _CONTEXT_FILE) -> None:
+        self._defaults = defaults
+        self._context_file = context_file
+        # Counting on keeps concurrent creates apart, whose records are not in the store yet.
+        self._last_level = secrets.randbelow(LEVEL_COUNT)
+
+    async def assign_labels(self, env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:
+        """Return the record of a new container with its labels. Errors: InvalidArgument."""
+        used = [other.mount_label for other in env.store.all()]
+        self._last_level, level = find_free_level(self._last_level + 1, used)
+        modes = (record.host_config.PidMode, record.host_config.IpcMode)
+        owners = map(env.store.resolve, filter(None, map(joined_container, modes)))
+        joined = [ContainerLabels(owner.process_label, owner.mount_label) for owner in owners]
+        labels = choose_labels(record.host_config, self._defaults, level, joined)
+        for label in filter(None, labels):
+            self._check_label(label)
+        for mount in record.mounts:
+            if mount.kind == "bind" and get_relabel_mode(mount, record.host_config):
+                await asyncio.to_thread(_resolve_bind_source, env, mount.source)
+        return replace(record, process_label=labels.process, mount_label=labels.mount)
+
+    async def label_files(
+        self, env: ContainersEnv, record: ContainerRecord, spec: Mapping[str, Any]
+    ) -> None:
+        """Label the host files that an OCI spec mounts. Errors: InvalidArgument, Internal."""
+        if not record.mount_label:
+            return
+        sources = {mount["destination"]: mount["source"] for mount in spec["mounts"]}
+        try:
+            await finish_in_thread(
+                _label_own_files, env, record, [*etc_paths(env, record).values()]
+            )
+            for mount in record.mounts:
+                await finish_in_thread(_label_mount, env, record, mount, sources[mount.destination])
+        except (OSError, RecursionError) as error:
+            raise Internal(f"cannot set the SELinux labels of the mounts: {error}") from error
+
+    def _check_label(self, label: str) -> None:
+        try:
+            self._context_file.write_text(label)
+        except OSError as error:
+            if error.errno == errno.EINVAL:  # any other error only prevents this check
+                raise InvalidArgument(
+                    f"the SELinux policy rejects the label {label}: check the label options, "
+                    "and that a policy for containers (container-selinux) is installed"
+                ) from error
+
+
+def _label_own_files(env: ContainersEnv, record: ContainerRecord, etc_files: list[str]) -> None:
+    # Containers in one network namespace share the files in /etc, but not their level.
+    is_shared = joined_container(record.host_config.NetworkMode) is not None
+    for path in etc_files:
+        set_label(path, to_shared(record.mount_label) if is_shared else record.mount_label)
+    if record.host_config.IpcMode == "shareable":
+        set_label(str(env.files.shm(record.id)), record.mount_label)
+
+
+def _label_mount(
+    env: ContainersEnv, record: ContainerRecord, mount: MountRecord, source: str
+) -> None:
+    mode = get_relabel_mode(mount, record.host_config)
+    label = record.mount_label if mode == PRIVATE else to_shared(record.mount_label)
+    if mount.hidden and record.is_task:
+        _label_task_file(mount, record.mount_label)
+    elif mode and mount.kind == "bind":
+        relabel_tree(_resolve_bind_source(env, mount.source), label)
+    elif mode and _may_relabel_volume(env, record, mount) and read_label(source) != label:
+        relabel_tree(source, label)
+
+
+def _label_task_file(mount: MountRecord, label: str) -> None:
+    """Label a task's secrets, configs or credentials."""
+    for path in filter(None, (mount.source, mount.link)):
+        relabel_tree(path, label)
+    # The agent prepares later versions in the root of the tmpfs, whose label they inherit.
+    if os.path.isdir(mount.source) and os.path.ismount(root := os.path.dirname(mount.source)):
+        set_label(root, to_shared(label))
+
+
+def _may_relabel_volume(env: ContainersEnv, record: ContainerRecord, mount: MountRecord) -> bool:
+    """Return False if a volume binds a system path, or any host path for a restricted user."""
+    volume = env.volumes.store.find(mount.volume)
+    if volume is None or not (volume.is_local and is_bind_volume(volume.options)):
+        return True
+    path = os.path.realpath(os.path.join(volume.options.get("device", "/"), mount.subpath))
+    return not record.is_restricted and not _is_protected(env, path)
+
+
+def _resolve_bind_source(env: ContainersEnv, source: str) -> str:
+    """Return the real path of a source that may be relabelled. Errors: InvalidArgument."""
+    path = os.path.realpath(source)
+    if _is_protected(env, path):
+        raise InvalidArgument(
+            f"SELinux relabeling of {source} is not allowed, since the host depends on its labels: "
+            "remove :z or :Z, and use --security-opt label=disable"
+        )
+    return path
+
+
+def _is_protected(env: ContainersEnv, path: str) -> bool:
+    settings = env.settings.current
+    roots = (os.path.realpath(root) for root in (settings.data_root, settings.exec_root))
+    return is_system_path(path, roots)
+
+
+def _read(path: str) -> str:
+    try:
+        return Path(path).read_text(errors="replace")
+    except OSError:
+        return ""
