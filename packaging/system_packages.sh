@@ -53,6 +53,8 @@ if [ "$purpose" = test ] && ! grep -qsE '^ID(_LIKE)?=.*ubuntu' /etc/os-release; 
 fi
 if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     need crun has crun
+    need rootlesskit has rootlesskit
+    need uidmap has newuidmap
     need docker-registry has docker-registry
     need skopeo has skopeo
     need apache2-utils has htpasswd
@@ -67,6 +69,8 @@ if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     need e2fsprogs has_server mkfs.ext4
     need xfsprogs has_server mkfs.xfs
     need openssh-server has_server sshd
+    need rclone has rclone
+    need fuse3 has fusermount
     need zsh has zsh
     need fish has fish
 fi

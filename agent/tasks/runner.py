@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from typing import Protocol
 
 import structlog
 from msgspec.structs import replace
@@ -18,8 +19,9 @@ from agent.core.step import (
     to_intent,
 )
 from agent.core.task_to_container import task_name
+from agent.ports.executor import RunningContainer
 from agent.secrets.reloader import Reloader
-from agent.tasks.controller import NonZeroExit, TaskController
+from agent.tasks.controller import NonZeroExit
 from api.errors import SkepError
 from api.types.assignments import AssignedTask
 from api.types.tasks import (
@@ -44,6 +46,35 @@ _SELF_TERMINATED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJEC
 StatusCallback = Callable[[AssignedTask, TaskStatus], Awaitable[None]]
 
 
+class RuntimeController(Protocol):
+    """Runs a task as a container or as a plugin. Every call may be repeated."""
+
+    @property
+    def container_id(self) -> str | None:
+        """The id of the task's container while it exists."""
+
+    def inspect(self) -> RunningContainer | None:
+        """Return the container's pid and ports; None if there is no container."""
+
+    async def prepare(self) -> None:
+        """Do the work that may precede the end of the previous task."""
+
+    async def start(self) -> None:
+        """Start the task."""
+
+    async def wait(self, on_unhealthy: Callable[[], Awaitable[None]]) -> None:
+        """Wait until the task ends; raise a SkepError if it has failed."""
+
+    async def shut_down(self) -> int | None:
+        """Stop the task, and return its exit code if it has one."""
+
+    async def remove_files(self) -> None:
+        """Delete the secrets and configs of a task that has ended."""
+
+    async def remove(self) -> None:
+        """Stop the task, and remove all that it has on this node."""
+
+
 class TaskRunner:
     """Drives one task through its state machine; `update` changes the desired state."""
 
@@ -51,7 +82,7 @@ class TaskRunner:
         self,
         task: AssignedTask,
         status: TaskStatus,
-        controller: TaskController,
+        controller: RuntimeController,
         now: Callable[[], str],
         on_status: StatusCallback,
         reloader: Reloader | None = None,

@@ -35,11 +35,12 @@ from agent.ports.task_sockets import TaskSockets
 from agent.secrets.credentials import TaskCredentials
 from agent.secrets.file_builder import TaskFileBuilder, has_files
 from agent.secrets.reloader import Reloader, ReloaderEnv
+from agent.tasks.cluster_volumes import LazyNodeVolumes
 from agent.tasks.controller import ControllerEnv, TaskController
 from agent.tasks.disk_watch import DiskMonitor
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter
-from agent.tasks.runner import TaskRunner
+from agent.tasks.runner import RuntimeController, TaskRunner
 from api.change_mode import is_reloadable
 from api.errors import SkepError, Unsupported
 from api.types.assignments import AssignedTask
@@ -81,6 +82,8 @@ class WorkerEnv:
     node: Callable[[], TemplateNodeInfo]
     networks: OverlaySync
     get_allowed_privileges: Callable[[], Collection[str]] = tuple
+    volumes: LazyNodeVolumes | None = None
+    add_plugin_task: Callable[[AssignedTask], RuntimeController] | None = None
 
 
 class TaskWorker:
@@ -113,6 +116,7 @@ class TaskWorker:
             build_files=self._file_builder.build,
             wait_for_drain=self._wait_for_drain,
             pin_networks=self._pin_networks,
+            volumes=env.volumes,
         )
         self._reloader_env = ReloaderEnv(
             env.executor,
@@ -133,6 +137,8 @@ class TaskWorker:
             async with asyncio.TaskGroup() as group:
                 self._group = group
                 group.create_task(self._disk.run(), name="disk")
+                if self._env.volumes is not None:
+                    group.create_task(self._env.volumes.run(), name="volumes")
                 await self._restore()
                 self._restored.set()
                 await asyncio.get_running_loop().create_future()
@@ -154,6 +160,7 @@ class TaskWorker:
             self._receive_assignments(dispatcher, session_id, assignments_received),
             self._report(dispatcher, session_id, assignments_received),
             self._credentials.issuer.use_session(dispatcher),
+            *([self._env.volumes.use_session(dispatcher)] if self._env.volumes else ()),
             self._disk.pause_until_recovered(dispatcher, session_id),
         ]
 
@@ -299,13 +306,18 @@ class TaskWorker:
         runner = TaskRunner(
             task,
             status,
-            TaskController(self._controller_env, task),
+            self._create_controller(task),
             lambda: to_api_time(self._env.clock.now_ns()),
             self._on_status,
             Reloader(self._reloader_env, task) if _may_reload(task) else None,
         )
         self._runners[task.ID] = runner
         return runner
+
+    def _create_controller(self, task: AssignedTask) -> RuntimeController:
+        if task.Spec.PluginSpec is not None and self._env.add_plugin_task is not None:
+            return self._env.add_plugin_task(task)
+        return TaskController(self._controller_env, task)
 
     def _start_runner(self, task_id: str) -> None:
         assert self._group is not None

@@ -12,10 +12,12 @@ from msgspec.structs import replace
 from api.types.configs import Config
 from api.types.container_spec import ContainerSpec
 from api.types.stacks import FieldChange
+from api.types.tasks import PluginSpec
 
 T = TypeVar("T")
 
 HIDDEN: Final = "(hidden)"
+VARIABLE_FIELDS: Final = frozenset({(ContainerSpec, "Env"), (PluginSpec, "env")})
 MAPS_WITH_CREDENTIALS: Final = ("Labels", "Options")
 """The names of the fields, in any API type, whose values may be credentials."""
 
@@ -50,7 +52,7 @@ def hide_values(value: T) -> T:
 def _iter_hidden_fields(struct: Struct) -> Iterator[tuple[str, object]]:
     for name in struct.__struct_fields__:
         value = getattr(struct, name)
-        if name == "Env" and isinstance(struct, ContainerSpec):
+        if (type(struct), name) in VARIABLE_FIELDS:
             yield name, hide_variables(value)
         elif name in MAPS_WITH_CREDENTIALS and isinstance(value, dict):
             yield name, hide_credentials(value)
@@ -62,7 +64,8 @@ def _hide_change(change: FieldChange) -> FieldChange:
     segments = change.Path.split(".")
     start = next((n for n, name in enumerate(segments, 1) if name in MAPS_WITH_CREDENTIALS), 0)
     key, values = ".".join(segments[start:]), (change.Old or "", change.New or "")
-    if "Env" in segments or (start and any(is_credential(key, value) for value in values)):
+    is_variable = "Env" in segments or "PluginSpec.env" in change.Path
+    if is_variable or (start and any(is_credential(key, value) for value in values)):
         return FieldChange(change.Path, change.Old and HIDDEN, change.New and HIDDEN)
     return change
 

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
+import msgspec
 from msgspec.structs import replace
 from starlette.requests import Request
+from starlette.responses import Response
 
-from api.errors import Unavailable
-from api.http.bodies import EmptyResponse, JsonResponse, body
+from api.errors import NotFound, Unavailable
+from api.http.bodies import EmptyResponse, JsonResponse, body, read_body
 from api.http.query import Form, Query
 from api.http.routing import Router
 from api.label_log import check_and_log_labels
@@ -22,6 +24,9 @@ from engine.volumes.inspect import discover, inspect, to_api
 from engine.volumes.list import list_volumes
 from engine.volumes.prune import prune
 from engine.volumes.remove import remove
+
+if TYPE_CHECKING:
+    from engine.ports.cluster_volumes import ClusterVolumes
 
 router = Router()
 
@@ -38,12 +43,26 @@ class NotAManager(Unavailable):
         )
 
 
+async def _find_cluster(request: Request) -> ClusterVolumes | None:
+    """Return the swarm's volumes if this node is a manager."""
+    find = getattr(request.app.state, "find_cluster_volumes", None)
+    return None if find is None else await find(request)
+
+
+async def _require_cluster(request: Request) -> ClusterVolumes:
+    if (cluster := await _find_cluster(request)) is None:
+        raise NotAManager
+    return cluster
+
+
 @router.get("/volumes")
 async def get_volumes(request: Request, env: Volumes, query: Query) -> JsonResponse:
     """List volumes."""
     response = await list_volumes(env, query.filters())
     if guard := get_volume_guard(request):
         response = replace(response, Volumes=guard.select(response.Volumes, "list"), Warnings=None)
+    elif cluster := await _find_cluster(request):
+        response = await cluster.extend_list(response, query.filters())
     return JsonResponse(response)
 
 
@@ -52,10 +71,10 @@ async def create_volume(
     http: Request,
     env: Volumes,
     request: Annotated[VolumeCreateRequest, body(VolumeCreateRequest, optional=True)],
-) -> JsonResponse:
+) -> Response:
     """Create a volume, or return the existing volume with that name."""
     if request.ClusterVolumeSpec is not None:
-        raise NotAManager
+        return await (await _require_cluster(http)).forward("create", msgspec.json.encode(request))
     check_and_log_labels(request.Labels or {}, LabelScope.VOLUME)
     guard = get_volume_guard(http)
     record = await create(
@@ -83,21 +102,29 @@ async def prune_volumes(request: Request, env: Volumes, query: Form) -> JsonResp
 @router.get("/volumes/{name:path}")
 async def get_volume(request: Request, name: str, env: Volumes) -> JsonResponse:
     """Inspect a volume."""
-    volume, guard = await inspect(env, name), get_volume_guard(request)
+    try:
+        volume, guard = await inspect(env, name), get_volume_guard(request)
+    except NotFound:
+        if (cluster := await _find_cluster(request)) and (found := await cluster.find(name)):
+            return JsonResponse(found)
+        raise
     return JsonResponse(guard.present(volume, "inspect") if guard else volume)
 
 
 @router.put("/volumes/{name:path}")
-async def update_volume(name: str, env: Volumes) -> JsonResponse:
-    """Reject the request: only cluster volumes can be updated."""
-    raise NotAManager
+async def update_volume(request: Request, name: str) -> Response:
+    """Set the availability of a cluster volume."""
+    return await (await _require_cluster(request)).forward(name, await read_body(request))
 
 
 @router.delete("/volumes/{name:path}")
-async def remove_volume(request: Request, name: str, env: Volumes, query: Query) -> EmptyResponse:
+async def remove_volume(request: Request, name: str, env: Volumes, query: Query) -> Response:
     """Remove a volume."""
     guard = get_volume_guard(request)
     check = guard.check_removal if guard else None
     await discover(env, name)
+    cluster = None if env.store.find(name) else await _find_cluster(request)
+    if cluster and await cluster.find(name):
+        return await cluster.forward(name)
     await remove(env, name, force=query.boolean("force"), check=check)
     return EmptyResponse()

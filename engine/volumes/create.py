@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 
-from api.errors import Conflict, InvalidArgument
+from api.errors import Conflict, InvalidArgument, NotFound
 from api.ids import new_id
 from engine.core.volume import (
     ANONYMOUS_LABEL,
     DRIVER,
+    PLUGIN_CAPABILITY,
     check_name,
     check_options,
     is_plugin,
@@ -55,6 +57,9 @@ async def create(
         labels = {**(labels or {}), ANONYMOUS_LABEL: ""}
     if not is_plugin(driver):
         _validate(name, options or {})
+    elif env.plugins is not None:
+        with suppress(NotFound):  # the driver reports it
+            driver = (await env.plugins.get(driver, PLUGIN_CAPABILITY)).name  # it may be an id
     requested = VolumeRecord(
         name=name,
         created=format_created(env.clock.now_ns()),

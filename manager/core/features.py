@@ -75,6 +75,7 @@ IDENTITY: Final = Feature(
 EXPIRING_JOIN_TOKENS: Final = Feature(
     name="join tokens that expire", schema=3, label="skep.join-token", spec_types=(SwarmSpec,)
 )
+NODE_LOCAL_DRIVERS: Final = Feature(name="swarm networks other than overlays", schema=3)
 _ROTATION_BY_SOURCE: Final = Feature(name="rotations without a file", schema=3)
 
 FEATURES: Final = (
@@ -141,10 +142,12 @@ FEATURES: Final = (
         name="stateful services", schema=3, label="skep.stateful", routes=("/cluster/claims/*",)
     ),
     Feature(name="drains with a deadline", schema=3, routes=("/nodes/*/drain",)),
+    Feature(name="cluster volumes", schema=3, routes=("/volumes/*",)),
     Feature(name="drain orders", schema=3, label="skep.drain.order"),
     Feature(name="disruption budgets", schema=3, label="skep.max-unavailable"),
     Feature(name="ports on one address", schema=3, label="skep.publish.address"),
     Feature(name="privileges of services", schema=3, label="skep.host"),
+    NODE_LOCAL_DRIVERS,
     Feature(name="limited sockets", schema=3, label="skep.socket"),
     Feature(name="HTTP routes", schema=3, label="skep.http"),
     Feature(name="ACME settings", schema=3, label="skep.acme", spec_types=(SwarmSpec,)),
@@ -157,6 +160,11 @@ FEATURES: Final = (
         driver="vault",
     ),
     Feature(name="secret drivers", schema=3, spec_types=(SecretSpec,), driver="*"),
+    Feature(
+        name="plugin services",
+        schema=3,
+        is_used=lambda spec: spec.TaskTemplate.PluginSpec is not None,
+    ),
     IDENTITY,
     Feature(name="canaries by header", schema=3, label="skep.rollout.header"),
     Feature(name="canaries by cookie", schema=3, label="skep.rollout.cookie"),

@@ -7,9 +7,11 @@ from api.types.tasks import TaskSpec
 
 
 def get_registry(template: TaskSpec) -> str:
-    """Return the host of an image's registry; "" if there is no valid image."""
+    """Return the host of an image's or a plugin's registry; "" if there is no valid reference."""
     container = template.ContainerSpec
     try:
+        if template.PluginSpec is not None:
+            return parse_normalized(template.PluginSpec.remote).domain
         return "" if container is None else parse_normalized(container.Image).domain
     except InvalidReference:
         return ""

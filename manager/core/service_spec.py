@@ -10,6 +10,7 @@ from api.types.containers import BindOptions, Mount
 from api.types.resources import Limit, ResourceObject, ResourceRequirements
 from api.types.services import (
     FailureAction,
+    GlobalService,
     ReplicatedJob,
     ReplicatedService,
     ServiceMode,
@@ -32,6 +33,8 @@ def normalize_spec(spec: ServiceSpec) -> ServiceSpec:
 
     Equivalent specs compare equal afterwards, so a no-op update replaces no tasks.
     """
+    if spec.TaskTemplate.PluginSpec is not None and spec.Mode == ServiceMode():
+        spec = replace(spec, Mode=ServiceMode(Global=GlobalService()))
     return replace(
         spec,
         TaskTemplate=_normalize_task(spec.TaskTemplate),

@@ -18,6 +18,7 @@ from manager.core.validate.containers import SAMPLE_CONTEXT
 from manager.core.validate.endpoints import check_endpoint_spec
 from manager.core.validate.labels import check_service_labels
 from manager.core.validate.names import check_dns_name
+from manager.core.validate.plugins import check_plugin_service
 from manager.core.validate.storable import check_storable
 from manager.core.validate.tasks import check_task_spec
 
@@ -36,6 +37,7 @@ def check_service_spec(
     is_stored = any(_get_templated_fields(old) == _get_templated_fields(spec) for old in stored)
     check_task_spec(spec.TaskTemplate, context, Budget(is_stored=is_stored))
     _check_mode(spec.Mode)
+    check_plugin_service(spec)
     if spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None:
         if spec.UpdateConfig is not None:
             raise InvalidSpec("Jobs may not have an update config")

@@ -27,6 +27,8 @@ def check_task_spec(
     if spec.Placement is not None:
         _check_placement(spec.Placement)
     _check_runtime(spec)
+    if spec.PluginSpec is not None:
+        return  # see `check_plugin_service`
     if spec.ContainerSpec is None:
         raise InvalidSpec("ContainerSpec: image reference must be provided")
     check_references(spec.ContainerSpec)
@@ -34,12 +36,16 @@ def check_task_spec(
 
 
 def _check_runtime(spec: TaskSpec) -> None:
-    if spec.Runtime in (RuntimeType.PLUGIN, RuntimeType.ATTACHMENT):
+    if spec.Runtime == RuntimeType.ATTACHMENT:
         raise Unimplemented("RuntimeSpec: unimplemented runtime in service spec")
-    if spec.Runtime not in ("", RuntimeType.CONTAINER):
+    if spec.Runtime not in ("", RuntimeType.CONTAINER, RuntimeType.PLUGIN):
         raise InvalidArgument("unsupported runtime")
-    if spec.PluginSpec is not None or spec.NetworkAttachmentSpec is not None:
+    is_plugin = spec.Runtime == RuntimeType.PLUGIN
+    foreign_spec = spec.ContainerSpec if is_plugin else spec.PluginSpec
+    if foreign_spec is not None or spec.NetworkAttachmentSpec is not None:
         raise InvalidArgument("mismatched Runtime and *Spec fields")
+    if is_plugin and spec.PluginSpec is None:
+        raise InvalidArgument("plugin spec must be set")
 
 
 def _check_restart(policy: RestartPolicy) -> None:

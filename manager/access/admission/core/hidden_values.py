@@ -12,10 +12,10 @@ from msgspec.structs import replace
 from api.access.redaction import (
     HIDDEN,
     MAPS_WITH_CREDENTIALS,
+    VARIABLE_FIELDS,
     hide_variables,
 )
 from api.errors import InvalidArgument
-from api.types.container_spec import ContainerSpec
 from api.types.services import ServiceSpec
 
 
@@ -37,7 +37,7 @@ def _restore(sent: Any, stored: Any) -> Any:
     fields: dict[str, object] = {}
     for name in sent.__struct_fields__:
         value, original = getattr(sent, name), getattr(stored, name, None)
-        if name == "Env" and isinstance(sent, ContainerSpec):
+        if (type(sent), name) in VARIABLE_FIELDS:
             fields[name] = _restore_variables(value, original or [])
         elif name in MAPS_WITH_CREDENTIALS and isinstance(value, dict):
             fields[name] = _restore_credentials(value, original or {})

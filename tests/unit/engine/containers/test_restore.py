@@ -241,3 +241,18 @@ async def test_disabled_default_bridge_is_removed_once_unused() -> None:
 
     assert during is not None
     assert after is None
+
+
+async def test_interrupted_removal_keeps_an_anonymous_volume_of_another_container() -> None:
+    machine = Machine()
+    first = await boot_daemon(machine)
+    owner_id = await run_container(first, HostConfig(Binds=["/v"]))
+    guest_id = await run_container(first, HostConfig(VolumesFrom=[owner_id]), "guest")
+    guest = replace(first.store.get(guest_id), state=LifecycleState(status=Status.REMOVING))
+    await first.kill()
+    machine.records.documents["container", guest_id] = msgspec.json.encode(guest)
+
+    second = await boot_daemon(machine)
+
+    assert machine.disk.present == {guest.mounts[0].volume}
+    await second.kill()

@@ -247,8 +247,9 @@ def test_unusual_specs_that_docker_accepts_are_accepted(body: dict[str, Any]) ->
         ),
         (task(Runtime="x"), 400, "unsupported runtime"),
         (task(PluginSpec={}), 400, "mismatched Runtime and *Spec fields"),
+        (task(Runtime="plugin"), 400, "mismatched Runtime and *Spec fields"),
         (
-            task(Runtime="plugin"),
+            task(Runtime="attachment"),
             501,
             "rpc error: code = Unimplemented desc = RuntimeSpec: unimplemented runtime in service "
             "spec",

@@ -1,0 +1,147 @@
+"""The controller of a plugin service's task.
+
+The plugin belongs to the service, not to one task: it keeps running when a task is shut down, so
+that a drained node can still unmount its volumes. It is removed with the node's last task.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable
+from contextlib import closing
+
+import structlog
+from msgspec.structs import replace
+
+from agent.plugins.reconcile import list_granted_privileges, reconcile
+from agent.tasks.controller import TaskFailed
+from api.errors import Conflict
+from api.types.assignments import AssignedTask
+from engine.plugins.core.record import PluginRecord
+from engine.plugins.enable import check_unused
+from engine.plugins.env import PluginsEnv
+from engine.plugins.install import choose_name, install
+from engine.plugins.remove import remove
+from process.tasks import run_to_completion
+from registry.credentials import parse_credentials
+
+log = structlog.get_logger(__name__)
+
+
+class PluginTasks:
+    """The state that a node's controllers share: each task's service, and each plugin's lock."""
+
+    def __init__(self, load_env: Callable[[], Awaitable[PluginsEnv]]) -> None:
+        self.load_env = load_env
+        self.service_ids: dict[str, str] = {}
+        self.locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+
+    def add(self, task: AssignedTask) -> PluginController:
+        """Register a task, and return its controller."""
+        self.service_ids[task.ID] = task.ServiceID
+        return PluginController(self, task)
+
+
+class PluginController:
+    """Implements `RuntimeController`."""
+
+    container_id = None
+
+    def __init__(self, tasks: PluginTasks, task: AssignedTask) -> None:
+        assert task.Spec.PluginSpec is not None
+        self._tasks = tasks
+        self._task = task
+        self._spec = task.Spec.PluginSpec
+
+    @property
+    def _name(self) -> str:
+        return choose_name(self._spec.remote, self._spec.name)
+
+    def inspect(self) -> None:
+        """Return None: the task has no container."""
+
+    async def prepare(self) -> None:
+        """Install the plugin if it is missing. An upgrade waits for the task's turn to start."""
+        env = await self._tasks.load_env()
+        async with self._tasks.locks[self._name]:
+            await self._ensure_installed(env)
+
+    async def start(self) -> None:
+        """Apply the spec to the plugin, and remove the service's plugins with earlier names."""
+        env = await self._tasks.load_env()
+        async with self._tasks.locks[self._name]:
+            record = await self._ensure_installed(env)
+            await reconcile(env, record, self._spec, parse_credentials(self._task.RegistryAuth))
+        await self._remove_plugins(env, lambda other: other.id != record.id)
+
+    async def wait(self, on_unhealthy: Callable[[], Awaitable[None]]) -> None:
+        """Raise TaskFailed once a user removes, enables or disables the plugin."""
+        env, name = await self._tasks.load_env(), self._name
+        while True:
+            async with self._tasks.locks[name]:  # the next task may be upgrading the plugin
+                record = env.store.find(name)
+            if record is None:
+                raise TaskFailed(f"the plugin {name} was removed")
+            if record.is_enabled == self._spec.disabled:
+                state = "enabled" if record.is_enabled else "disabled"
+                raise TaskFailed(f"the plugin {name} was {state}")
+            with closing(env.events.subscribe()) as subscription:
+                await subscription.next()
+
+    async def shut_down(self) -> None:
+        """Leave the plugin as it is."""
+
+    async def remove_files(self) -> None:
+        """Do nothing: the task has no files."""
+
+    async def remove(self) -> None:
+        """Remove the plugin, unless the service has another task on this node."""
+        service_ids = self._tasks.service_ids
+        service_ids.pop(self._task.ID, None)
+        env = await self._tasks.load_env()
+        await self._remove_plugins(env, lambda _: self._task.ServiceID not in service_ids.values())
+
+    async def _ensure_installed(self, env: PluginsEnv) -> PluginRecord:
+        spec, service_id = self._spec, self._task.ServiceID
+        if env.store.find(self._name) is None:
+            auth, privileges = (
+                parse_credentials(self._task.RegistryAuth),
+                list_granted_privileges(spec),
+            )
+            return await install(
+                env,
+                spec.remote,
+                spec.name,
+                privileges,
+                auth,
+                service_id=service_id,
+                variables=spec.env,
+            )
+        async with env.store.lock(self._name) as record:
+            if record.service_id == service_id:
+                return record
+            if not record.service_id or record.service_id in self._tasks.service_ids.values():
+                owner = f"the service {record.service_id}" if record.service_id else "a user"
+                raise Conflict(f"plugin already exists: {record.name}, which {owner} has installed")
+            # A removed service has left the plugin, because it was in use.
+            adopted = replace(record, service_id=service_id)
+            await run_to_completion(env.store.put(adopted))
+            return adopted
+
+    async def _remove_plugins(
+        self, env: PluginsEnv, is_obsolete: Callable[[PluginRecord], bool]
+    ) -> None:
+        """Remove the service's obsolete plugins, except those that are in use."""
+        service_id = self._task.ServiceID
+        for name in [record.name for record in env.store.all() if record.service_id == service_id]:
+            async with self._tasks.locks[name]:
+                record = env.store.find(name)
+                if record is None or record.service_id != service_id or not is_obsolete(record):
+                    continue
+                try:
+                    check_unused(env, record, force=False)
+                except Conflict as error:
+                    log.warning("task.plugin_kept", plugin=name, reason=error.message)
+                else:
+                    await remove(env, record.id, force=True)
