@@ -342,6 +342,24 @@ class NetworkSettings(Struct, frozen=True, kw_only=True):
     Networks: dict[str, EndpointSettings] = field(default_factory=dict)
 
 
+class SnapshotStorage(Struct, frozen=True):
+    """The snapshotter of a container's root file system."""
+
+    Name: str = "overlayfs"
+
+
+class RootFSStorage(Struct, frozen=True):
+    """The storage of a container's root file system."""
+
+    Snapshot: SnapshotStorage = SnapshotStorage()
+
+
+class ContainerStorage(Struct, frozen=True):
+    """The storage of a container (API 1.52 and newer)."""
+
+    RootFS: RootFSStorage = RootFSStorage()
+
+
 class ContainerInspectResponse(Struct, frozen=True, kw_only=True):
     """GET /containers/{id}/json."""
 
@@ -365,6 +383,8 @@ class ContainerInspectResponse(Struct, frozen=True, kw_only=True):
     ExecIDs: list[str] | None = None
     HostConfig: HostConfig
     GraphDriver: DriverData
+    Storage: ContainerStorage | UnsetType = UNSET
+    ImageManifestDescriptor: Any = UNSET
     SizeRw: int | UnsetType = UNSET
     SizeRootFs: int | UnsetType = UNSET
     Mounts: list[MountPoint] = field(default_factory=list)
@@ -408,6 +428,7 @@ class ContainerSummary(Struct, frozen=True, kw_only=True):
     Names: list[str]
     Image: str
     ImageID: str
+    ImageManifestDescriptor: Any = UNSET
     Command: str
     Created: int
     Ports: list[Port]

@@ -52,6 +52,14 @@ class ImageManifestSummary(Struct, frozen=True, kw_only=True):
     AttestationData: AttestationManifestData | UnsetType = UNSET
 
 
+class AttestationStatement(Struct, frozen=True, kw_only=True):
+    """An in-toto statement of GET /images/{name}/attestations, with its OCI descriptor."""
+
+    Descriptor: Any
+    PredicateType: str
+    Statement: Any = UNSET
+
+
 class ImageSummary(Struct, frozen=True, kw_only=True):
     """One row of GET /images/json; sizes in bytes, `Created` in seconds since the epoch.
 
@@ -68,6 +76,7 @@ class ImageSummary(Struct, frozen=True, kw_only=True):
     SharedSize: int = -1
     Size: int
     VirtualSize: int | UnsetType = UNSET
+    Descriptor: Any = UNSET
     Manifests: list[ImageManifestSummary] | UnsetType = UNSET
 
 
@@ -143,6 +152,7 @@ class ImageInspect(Struct, frozen=True, kw_only=True):
     VirtualSize: int | UnsetType = UNSET
     Container: str | UnsetType = UNSET
     ContainerConfig: ContainerConfig | UnsetType = UNSET
+    Descriptor: Any = UNSET
     Manifests: list[ImageManifestSummary] | UnsetType = UNSET
 
 

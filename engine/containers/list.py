@@ -48,12 +48,13 @@ async def list_containers(
     size: bool = False,
     filters: ContainerFilters | None = None,
     health: bool = True,
+    manifests: bool = False,
     stacks: Stacks = None,
 ) -> list[ContainerSummary]:
     """Return container summaries, newest first.
 
     Only running containers are listed unless `include_stopped`, `limit` or a status filter is set.
-    `health` adds the health summary of API 1.52 and newer.
+    `health` adds the health summary of API 1.52 and newer, `manifests` the descriptor of API 1.48.
 
     Errors:  InvalidFilter, InvalidArgument, NoSuchContainer (before, since).
     """
@@ -68,7 +69,9 @@ async def list_containers(
     else:
         records = sorted(records, key=_created_ns, reverse=True)
     now_ns = env.clock.now_ns()
-    rows = [_build_row(env, record, now_ns, health=health) for record in records]
+    rows = [
+        _build_row(env, record, now_ns, health=health, manifests=manifests) for record in records
+    ]
     if link_names := _link_names(env, stacks):
         rows = [replace(row, Names=[*row.Names, *link_names.get(row.Id, ())]) for row in rows]
     if size:
@@ -102,19 +105,20 @@ def _created_ns(record: ContainerRecord) -> int:
 
 
 def _build_row(
-    env: ContainersEnv, record: ContainerRecord, now_ns: int, *, health: bool
+    env: ContainersEnv, record: ContainerRecord, now_ns: int, *, health: bool, manifests: bool
 ) -> ContainerSummary:
     row = _cached_summary(env, record, _display_image(env, record))
     health_state = record.health
     status = status_text(record.state, health_state.status if health_state else "", now_ns)
+    manifest = record.image_manifest if manifests and record.image_manifest else UNSET
     if not health:
-        return replace(row, Status=status)
+        return replace(row, Status=status, ImageManifestDescriptor=manifest)
     summary = (
         HealthSummary(health_state.status, health_state.failing_streak)
         if health_state
         else HealthSummary()
     )
-    return replace(row, Status=status, Health=summary)
+    return replace(row, Status=status, Health=summary, ImageManifestDescriptor=manifest)
 
 
 def _select_records(

@@ -1,4 +1,4 @@
-"""Tag an image for one platform, and keep the tag's images for other platforms."""
+"""Keep a name's images for other platforms when a pull or a load adds one."""
 
 from __future__ import annotations
 
@@ -7,84 +7,79 @@ from contextlib import ExitStack
 
 from msgspec.structs import replace
 
-from api.references import parse_normalized
-from engine.core.images.index_document import attested_digest
-from engine.core.images.platform import matches_platform, normalize_platform
+from engine.core.images.platform import normalize_platform
 from engine.images.create_index import store_image_entry, store_index
 from engine.images.env import ImagesEnv
-from engine.images.record import ImageRecord, IndexEntry
-from engine.images.tag_index import tag_index
-from registry.core.manifest import OciPlatform
+from engine.images.manifests import read_index, read_stored_manifest
+from engine.images.record import ImageRecord, IndexEntry, IndexRecord
+from engine.images.select_platform import choose_default_image, select_entries
+from registry.core.manifest import Descriptor
 
 
-async def add_platform(env: ImagesEnv, image: ImageRecord, names: Sequence[str]) -> ImageRecord:
-    """Tag an image, and keep the tag's existing images for other platforms.
+def merge_index(
+    env: ImagesEnv,
+    descriptor: Descriptor,
+    new_entries: Sequence[IndexEntry],
+    names: Sequence[str],
+    holds: ExitStack,
+) -> IndexRecord:
+    """Return the record of a stored index, with new entries and those that `names` already have.
 
-    `names` are normalized references, and the last one is the tag. If that tag already has images
-    for other platforms, all `names` are pointed to a new index that lists those images and `image`.
-    The repository's digest references then point to the new index too, and are removed together
-    with its last tag.
+    An entry is kept only if the index lists its digest, so an index never gains a foreign image.
+    """
+    old_entries = [entry for name in names for entry in list_entries(env, name)]
+    stored = {entry.listed.digest: entry for entry in (*old_entries, *new_entries)}
+    # An index may list an image's manifest as an attestation too.
+    stored |= {entry.listed.digest: entry for entry in (*old_entries, *new_entries) if entry.image}
+    manifests = read_index(env, descriptor).manifests
+    entries = [
+        replace(entry, original=listed) if entry.original else replace(entry, descriptor=listed)
+        for listed in manifests
+        if (entry := stored.get(listed.digest))
+    ]
+    index = IndexRecord(
+        image=choose_default_image(env, entries),
+        descriptor=descriptor,
+        entries=entries,
+        is_partial=len(entries) < len(manifests) or any(entry.original for entry in entries),
+    )
+    holds.enter_context(env.store.holding(index.blobs))
+    return index
 
-    A scope keeps only the images of the first name, a digest, and moves no other digest: it could
-    otherwise make a digest point to an image that it has built.
 
+def list_entries(env: ImagesEnv, name: str) -> list[IndexEntry]:
+    """Return the entries of a reference's index or, without one, of its stored manifest."""
+    if index := env.store.indexes.get(name):
+        return index.entries
+    image = env.store.find(env.store.get_image_id(name) or "")
+    if image is None or (manifest := read_stored_manifest(env, image)) is None:
+        return []
+    blobs = [image.manifest_digest, image.config_digest or image.id, *image.layer_digests]
+    return [IndexEntry(descriptor=manifest[0], blobs=blobs, image=image.id)]
+
+
+async def combine_platforms(
+    env: ImagesEnv, tag: str, image: ImageRecord, pulled: IndexRecord | None, holds: ExitStack
+) -> IndexRecord | None:
+    """Store a new index of a pulled image and a tag's images for other platforms.
+
+    Returns None if the pulled index has all of those. No registry has the new index, so a digest
+    reference must not point to it.
     Errors:  NoSpaceLeft, Internal.
     """
-    name = names[-1 if env.access is None else 0]
-    # The lock serializes updates of this tag. `holds` protects the blobs from garbage collection.
-    with env.store.named_lock(f"name {name}") as lock, ExitStack() as holds:
-        async with lock:
-            other_entries = await _list_other_platform_entries(env, image.platform, name, holds)
-            if not other_entries:
-                image = replace(image, tagged_ns=env.clock.now_ns())
-                await env.store.put(image, [], names)
-                return image
-            new_entry = await store_image_entry(env, image, image.platform, holds)
-            # List images before attestations.
-            entries = sorted([*other_entries, new_entry], key=lambda entry: not entry.image)
-            index = await store_index(env, _select_host_image_id(env, entries), entries, holds)
-            references = {
-                reference
-                for image_id in index.images
-                for reference in env.store.references(image_id)
-            }
-            digest_prefix = f"{parse_normalized(name).name}@"
-            repo_digests = [digest for digest in references if digest.startswith(digest_prefix)]
-            moved_names = {*names, *repo_digests} if env.access is None else names
-            await tag_index(env, index, sorted(moved_names))
-            return image
-
-
-async def _list_other_platform_entries(
-    env: ImagesEnv, platform: OciPlatform, name: str, holds: ExitStack
-) -> list[IndexEntry]:
-    """Return a reference's index entries for other platforms, including their attestations."""
-    index, image = env.store.indexes.get(name), env.store.find(env.store.get_image_id(name) or "")
+    index = env.store.indexes.get(tag)
+    image_ids = index.images if index else [env.store.get_image_id(tag) or ""]
+    others = {
+        other.id: other
+        for other in map(env.store.find, image_ids)
+        if other and normalize_platform(other.platform) != normalize_platform(image.platform)
+    }
+    if others.keys() <= {*(pulled.images if pulled else ())}:
+        return None
+    entries, unlisted = [], [*others.values(), image]
     if index is not None:
         holds.enter_context(env.store.holding(index.blobs))
-        entries = index.entries
-    else:
-        entries = [await store_image_entry(env, image, image.platform, holds)] if image else []
-    replaced_digests = {
-        entry.descriptor.digest
-        for entry in entries
-        if entry.image
-        and normalize_platform(entry.descriptor.platform or OciPlatform())
-        == normalize_platform(platform)
-    }
-    return [
-        entry
-        for entry in entries
-        if not {entry.descriptor.digest, attested_digest(entry.descriptor)} & replaced_digests
-    ]
-
-
-def _select_host_image_id(env: ImagesEnv, entries: Sequence[IndexEntry]) -> str:
-    """Return the id of the image for this host's platform, or else of the first image."""
-    images = [entry for entry in entries if entry.image]
-    native = (
-        entry
-        for entry in images
-        if matches_platform(entry.descriptor.platform or OciPlatform(), env.platform)
-    )
-    return next(native, images[0]).image
+        entries, unlisted = select_entries(index, others), [image]
+    entries += [await store_image_entry(env, record, record.platform, holds) for record in unlisted]
+    entries.sort(key=lambda entry: not entry.image)  # images before attestations
+    return await store_index(env, choose_default_image(env, entries), entries, holds)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 
@@ -14,12 +15,16 @@ from api.go_json import Normalizer, build_normalizer
 from api.references import InvalidReference, parse_normalized
 from api.types.images import LoadManifestItem
 from engine.core.images.image_names import check_not_ambiguous
-from engine.core.images.index_document import REFERENCE_TYPE
+from engine.core.images.index_document import REFERENCE_TYPE, attested_digest
 from engine.core.images.platform import best_match
+from engine.core.images.push_plan import encode_manifest
 from engine.ports.storage import StagedArchive
-from registry.core.digest import layout_blob_path
+from registry.core.digest import digest_of, layout_blob_path
 from registry.core.manifest import (
     MAX_MANIFEST_BYTES,
+    OCI_CONFIG,
+    OCI_LAYER,
+    OCI_MANIFEST,
     Descriptor,
     ImageIndex,
     Manifest,
@@ -57,7 +62,7 @@ class PlannedEntry:
 
 @dataclass(frozen=True, slots=True)
 class PlannedIndex:
-    """An index in the archive, with all its entries."""
+    """An index in the archive, with the entries to load."""
 
     descriptor: Descriptor
     entries: Sequence[PlannedEntry]
@@ -82,11 +87,10 @@ class _InvalidDockerManifest(InvalidArgument):
 
 
 def plan_archive(
-    staging: StagedArchive, host_platform: OciPlatform, requested: OciPlatform | None = None
+    staging: StagedArchive, host_platform: OciPlatform, requested: Sequence[OciPlatform] = ()
 ) -> list[PlannedImage]:
-    """Return the images to load; from an index, select the image for one platform.
+    """Return the images to load. A named index keeps the requested platforms, by default all.
 
-    If no platform is requested and the archive has all blobs of an index, the whole index is kept.
     Errors:  InvalidArgument.
     """
     names = staging.names()
@@ -118,7 +122,7 @@ def _plan_docker(staging: StagedArchive) -> list[PlannedImage]:
         )
     except (msgspec.MsgspecError, RecursionError) as error:
         raise _InvalidDockerManifest(f"invalid manifest.json: {error}") from error
-    images = []
+    images, layout_entries = [], _list_layout_manifests(staging)
     for item in items:
         references = []
         for repo_tag in item.RepoTags or []:
@@ -126,8 +130,57 @@ def _plan_docker(staging: StagedArchive) -> list[PlannedImage]:
             if not reference.tag or reference.digest:
                 raise InvalidReference(f'invalid tag "{repo_tag}"')
             references.append(str(check_not_ambiguous(reference)))
-        images.append(PlannedImage(item.Config, item.Layers, references))
+        entry = layout_entries.get(item.Config)
+        if entry and _has_same_layers(entry.manifest, item.Layers) and not _is_generated(entry):
+            manifest, config, *layers = entry.members
+            images.append(PlannedImage(config, layers, references, manifest))
+        else:
+            images.append(PlannedImage(item.Config, item.Layers, references))
     return images
+
+
+def _list_layout(staging: StagedArchive) -> list[Descriptor]:
+    """Return the entries of index.json; none if it is invalid, since manifest.json suffices."""
+    if "index.json" in staging.names():
+        with suppress(InvalidArgument):
+            layout = parse_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
+            return layout.manifests if isinstance(layout, ImageIndex) else []
+    return []
+
+
+def _list_layout_manifests(staging: StagedArchive) -> dict[str, PlannedEntry]:
+    """Return the valid manifests of index.json, by the member names of their configurations."""
+    entries = {}
+    for descriptor in _list_layout(staging):
+        with suppress(InvalidArgument):
+            if entry := _plan_entry(staging, descriptor):
+                entries[layout_blob_path(entry.manifest.config.digest)] = entry
+    return entries
+
+
+def _has_same_layers(manifest: Manifest, members: Sequence[str]) -> bool:
+    """Return whether a manifest lists the layers of manifest.json, or compressed copies of them."""
+    paths = [layout_blob_path(layer.digest) for layer in manifest.layers]
+    return len(paths) == len(members) and all(
+        path == member or path not in members for path, member in zip(paths, members, strict=True)
+    )
+
+
+def _is_generated(entry: PlannedEntry) -> bool:
+    """Return whether the store generates this very manifest for uncompressed layers.
+
+    Such a manifest is not kept, so that a push has the same result before and after a load.
+    """
+    config, layers = entry.manifest.config, entry.manifest.layers
+    generated = Manifest(
+        schemaVersion=2,
+        mediaType=OCI_MANIFEST,
+        config=Descriptor(mediaType=OCI_CONFIG, digest=config.digest, size=config.size),
+        layers=[
+            Descriptor(mediaType=OCI_LAYER, digest=blob.digest, size=blob.size) for blob in layers
+        ],
+    )
+    return digest_of(encode_manifest(generated)) == entry.descriptor.digest
 
 
 def _has_index(staging: StagedArchive) -> bool:
@@ -135,22 +188,15 @@ def _has_index(staging: StagedArchive) -> bool:
 
     Errors:  InvalidArgument if the index or one of its blobs is corrupt.
     """
-    if "index.json" not in staging.names():
-        return False
-    try:
-        layout = parse_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
-    except InvalidArgument:
-        return False  # fall back to manifest.json
-    descriptors = layout.manifests if isinstance(layout, ImageIndex) else []
     return any(
         _plan_index(staging, descriptor)
-        for descriptor in descriptors
+        for descriptor in _list_layout(staging)
         if descriptor.mediaType in INDEX_MEDIA_TYPES
     )
 
 
 def _plan_oci(
-    staging: StagedArchive, host_platform: OciPlatform, requested: OciPlatform | None
+    staging: StagedArchive, host_platform: OciPlatform, requested: Sequence[OciPlatform]
 ) -> list[PlannedImage]:
     index = parse_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
     if not isinstance(index, ImageIndex):
@@ -158,10 +204,14 @@ def _plan_oci(
     images: list[PlannedImage] = []
     for descriptor in index.manifests:
         references = _read_reference_annotations(descriptor)
-        planned_index = None if requested or not references else _plan_index(staging, descriptor)
-        selected = _select_manifest(
-            staging, descriptor, requested or host_platform
-        ) or _find_first_image(planned_index)
+        planned_index = _plan_index(staging, descriptor, requested)
+        selected = (
+            _select_image(planned_index, host_platform)
+            if planned_index
+            else _select_manifest(staging, descriptor, requested[0] if requested else host_platform)
+        )
+        if not references:  # the store keeps an index only under a name
+            planned_index = None
         if selected is None:
             continue
         manifest_descriptor, manifest = selected
@@ -213,8 +263,10 @@ def _select_manifest(
     return best, platform_manifest
 
 
-def _plan_index(staging: StagedArchive, descriptor: Descriptor) -> PlannedIndex | None:
-    """Plan the load of an index; return None if it is not an index, or if a blob is missing.
+def _plan_index(
+    staging: StagedArchive, descriptor: Descriptor, requested: Sequence[OciPlatform] = ()
+) -> PlannedIndex | None:
+    """Plan the load of an index; return None if it is not an index, or has no image to load.
 
     Errors:  InvalidArgument if a manifest is malformed or a digest does not match.
     """
@@ -224,25 +276,42 @@ def _plan_index(staging: StagedArchive, descriptor: Descriptor) -> PlannedIndex 
     index = parse_manifest(staging.read(_verify_member(staging, descriptor), MAX_MANIFEST_BYTES))
     if not isinstance(index, ImageIndex):
         return None
-    entries = []
-    for child in index.manifests:
-        if layout_blob_path(child.digest) not in names:
-            return None
-        manifest = parse_manifest(staging.read(_verify_member(staging, child), MAX_MANIFEST_BYTES))
-        if not isinstance(manifest, Manifest):
-            return None
-        entries.append(PlannedEntry(child, manifest))
-        if not names.issuperset(entries[-1].members):
-            return None
-        for blob in (manifest.config, *manifest.layers):
-            _verify_member(staging, blob)
+    entries = [entry for child in index.manifests if (entry := _plan_entry(staging, child))]
+    if requested:
+        images = [entry.descriptor for entry in entries if entry.is_image]
+        digests = {best.digest for platform in requested if (best := best_match(images, platform))}
+        entries = [
+            entry
+            for entry in entries
+            if digests & {entry.descriptor.digest, attested_digest(entry.descriptor)}
+        ]
+    if not any(entry.is_image for entry in entries):
+        return None
     return PlannedIndex(replace(descriptor, annotations={}), entries)
 
 
-def _find_first_image(index: PlannedIndex | None) -> tuple[Descriptor, Manifest] | None:
-    """Return the first image of an index, as a fallback if no image matches this host."""
-    entries = index.entries if index else ()
-    return next(((entry.descriptor, entry.manifest) for entry in entries if entry.is_image), None)
+def _plan_entry(staging: StagedArchive, descriptor: Descriptor) -> PlannedEntry | None:
+    """Verify a manifest and its blobs; return None if one is missing. Errors: InvalidArgument."""
+    names = staging.names()
+    if layout_blob_path(descriptor.digest) not in names:
+        return None
+    manifest = parse_manifest(staging.read(_verify_member(staging, descriptor), MAX_MANIFEST_BYTES))
+    if not isinstance(manifest, Manifest):
+        return None
+    entry = PlannedEntry(descriptor, manifest)
+    if not names.issuperset(entry.members):
+        return None
+    for blob in (manifest.config, *manifest.layers):
+        _verify_member(staging, blob)
+    return entry
+
+
+def _select_image(index: PlannedIndex, platform: OciPlatform) -> tuple[Descriptor, Manifest]:
+    """Return an index's image for a platform, or else its first image."""
+    images = [entry for entry in index.entries if entry.is_image]
+    best = best_match([entry.descriptor for entry in images], platform)
+    entry = next((entry for entry in images if entry.descriptor is best), images[0])
+    return entry.descriptor, entry.manifest
 
 
 def _read_reference_annotations(descriptor: Descriptor) -> list[str]:

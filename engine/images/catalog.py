@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from api.references import Reference, parse_normalized
 from engine.images.indexes import IndexTable
-from engine.images.record import ImageRecord
+from engine.images.record import ImageRecord, IndexRecord
 
 
 @dataclass(slots=True)
 class ImageCatalog:
-    """Images by id, and the image id of each normalized reference."""
+    """Images by id, and the image id of each normalized reference.
+
+    A digest among `references` means that a registry has the image. A tag also makes its target
+    known as `REPOSITORY@DIGEST`, but such a *local digest* is derived and never stored, since trust
+    policies, scopes and tasks rely on the stored ones.
+    """
 
     images: dict[str, ImageRecord] = field(default_factory=dict)
     references: dict[str, str] = field(default_factory=dict)
@@ -32,3 +39,51 @@ class ImageCatalog:
             if not names:
                 del self.references_by_image[image_id]
             self.indexes.put(name, None)
+
+    def get_digest(self, name: str) -> str:
+        """Return the digest of a reference's index or manifest; "" if it is unknown."""
+        descriptor = (self.indexes.get(name) or self.images[self.references[name]]).descriptor
+        return descriptor.digest if descriptor else ""
+
+    def list_names(self, image_id: str) -> list[Reference]:
+        """Return an image's references, then the local digests of repositories that have none.
+
+        The order matters: scripts take the first of `RepoDigests` after a push.
+        """
+        names = [*map(parse_normalized, sorted(self.references_by_image.get(image_id, ())))]
+        in_registry = {name.name for name in names if name.digest}
+        local_digests = (
+            name.bare().with_digest(digest)
+            for name in names
+            if name.name not in in_registry and (digest := self.get_digest(str(name)))
+        )
+        return [*names, *dict.fromkeys(local_digests)]
+
+    def find_references(self, reference: Reference) -> list[str]:
+        """Return the stored form of a reference; for a local digest, all tags that have it."""
+        if not reference.digest:
+            name = str(reference.with_default_tag())
+            return [name] if name in self.references else []
+        if (name := f"{reference.name}@{reference.digest}") in self.references:
+            return [name]
+        return sorted(
+            name
+            for name in self.references
+            if name.rpartition(":")[0] == reference.name
+            and self.get_digest(name) == reference.digest
+        )
+
+    def find_image_index(self, image_id: str) -> IndexRecord | None:
+        """Return the index of an image's references: a tag's if possible, then the largest."""
+        candidates = [
+            (("@" not in name, len(index.entries), name), index)
+            for name in self.references_by_image.get(image_id, ())
+            if (index := self.indexes.get(name))
+        ]
+        return max(candidates)[1] if candidates else None
+
+    def has_own_name(self, image_id: str, index_names: Iterable[str]) -> bool:
+        """Return whether an image has a tag, or a digest outside its indexes' repositories."""
+        prefixes = tuple(f"{parse_normalized(name).name}@" for name in index_names)
+        names = self.references_by_image.get(image_id, ())
+        return not all(name.startswith(prefixes) for name in names)

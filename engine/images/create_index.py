@@ -104,9 +104,14 @@ async def store_attestation(
     )
 
 
-async def store_document(env: ImagesEnv, document: bytes, holds: ExitStack) -> str:
-    """Store a small blob, protect it from garbage collection, and return its digest."""
-    digest = digest_of(document)
+async def store_document(
+    env: ImagesEnv, document: bytes, holds: ExitStack, digest: str = ""
+) -> str:
+    """Store a small blob, protect it from garbage collection, and return its digest.
+
+    Errors:  InvalidArgument if `digest` is given and does not match.
+    """
+    digest = digest or digest_of(document)
     holds.enter_context(env.store.holding([digest]))
     env.store.indexes.gc_candidates.add(digest)
     await env.blobs.ingest(single_chunk(document), digest)

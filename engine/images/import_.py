@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
-from urllib.parse import urlsplit
 
-from api.errors import InvalidArgument, Unsupported
 from api.references import parse_normalized
 from api.types.containers import ContainerConfig
 from engine.core.images.image_config import ConfigRootFS, History, ImageConfigFile, encode_config
@@ -19,8 +16,6 @@ from engine.images.register import LayerBlob, register_image, single_chunk, unpa
 from engine.images.release import release
 from process.times import to_api_time
 from registry.core.manifest import OciPlatform
-
-_BAD_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,25 +31,6 @@ class ImportSpec:
     message: str = ""
     apply_changes: Callable[[ContainerConfig], ContainerConfig] = lambda config: config
     platform: OciPlatform | None = None
-
-
-def check_source(source: str) -> None:
-    """Validate the `fromSrc` parameter. Only `-`, which means the request body, is supported.
-
-    Errors:  Unsupported for a URL, InvalidArgument for anything else.
-    """
-    if source == "-":
-        return
-    try:
-        parts = urlsplit(source if "://" in source else f"http://{source}")
-        is_url = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
-    except ValueError:
-        is_url = False
-    if not is_url or not source.isprintable() or " " in source or _BAD_ESCAPE.search(source):
-        raise InvalidArgument(
-            f"invalid source {source[:200]!r}: it is neither - nor an http address"
-        )
-    raise Unsupported("importing from a URL is not supported: fetch the tar and send it as -")
 
 
 async def import_image(

@@ -4,7 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
+import msgspec
+from msgspec.structs import replace
+
 from engine.images.record import IndexRecord
+
+# Older releases would push a partial index as if it were complete. With this prefix on its image,
+# they take the record for stale, and keep only the reference.
+_PARTIAL_PREFIX = "partial:"
+
+
+def encode_index_record(index: IndexRecord) -> bytes:
+    """Encode an index for the database."""
+    prefix = _PARTIAL_PREFIX if index.is_partial else ""
+    return msgspec.json.encode(replace(index, image=prefix + index.image))
+
+
+def decode_index_record(document: bytes) -> IndexRecord:
+    """Undo `encode_index_record`."""
+    index = msgspec.json.decode(document, type=IndexRecord)
+    return replace(index, image=index.image.removeprefix(_PARTIAL_PREFIX))
 
 
 class IndexTable:

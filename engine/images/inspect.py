@@ -5,16 +5,16 @@ from __future__ import annotations
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.references import parse_normalized
 from api.types.containers import ContainerConfig, DriverData
 from api.types.images import FullImageConfig, ImageConfig, ImageInspect, ImageMetadata, RootFS
 from engine.images.env import ImagesEnv
 from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord
-from engine.images.select_platform import choose_image
+from engine.images.select_platform import choose_image, describe_manifest, resolve_index
 from process.times import to_api_time
 from registry.core.manifest import OciPlatform
 
+DESCRIPTOR_SINCE = (1, 48)
 _OCI_CONFIG_SINCE = (1, 50)
 _LEGACY_BUILDER_FIELDS_REMOVED_IN = (1, 52)
 _VIRTUAL_SIZE_REMOVED_IN = (1, 44)
@@ -31,12 +31,14 @@ def inspect(
 ) -> ImageInspect:
     """Return the `docker image inspect` response for an API version.
 
-    With `manifests`, the response includes a summary of each locally stored manifest.
+    With `manifests`, the response includes a summary of each manifest.
 
     Errors:  NoSuchImage; NotFound if the image does not match the requested platform.
     """
     image = choose_image(env, ref, *filter(None, [platform]))
-    names = [parse_normalized(reference) for reference in env.store.references(image.id)]
+    names = env.store.catalog.list_names(env.store.resolve_id(ref))
+    index = resolve_index(env, ref)
+    descriptor = describe_manifest(image, index) if platform else (index or image).descriptor
     has_container_fields = version < _CONTAINER_FIELDS_REMOVED_IN
     return ImageInspect(
         Id=image.id,
@@ -60,9 +62,8 @@ def inspect(
         VirtualSize=image.size if version < _VIRTUAL_SIZE_REMOVED_IN else UNSET,
         Container="" if has_container_fields else UNSET,
         ContainerConfig=ContainerConfig() if has_container_fields else UNSET,
-        Manifests=summarize_manifests(env, image, env.store.find_index(ref))
-        if manifests
-        else UNSET,
+        Descriptor=descriptor if descriptor and version >= DESCRIPTOR_SINCE else UNSET,
+        Manifests=summarize_manifests(env, image, index) if manifests else UNSET,
     )
 
 

@@ -9,7 +9,7 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.references import Reference, parse_normalized
+from api.references import Reference
 from api.types.images import ImageSummary
 from engine.core.images.image_filters import (
     ImageFilterFields,
@@ -20,7 +20,7 @@ from engine.core.images.image_filters import (
     parse_until_filter,
 )
 from engine.images.env import ImagesEnv
-from engine.images.inspect import find_parent_id
+from engine.images.inspect import DESCRIPTOR_SINCE, find_parent_id
 from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord
 
@@ -56,6 +56,7 @@ def list_images(
     until_ns = parse_until_filter(filters, env.clock.now_ns())
     container_counts = Counter(ref.image_id for ref in env.container_image_refs())
     shared_sizes = _compute_shared_layer_sizes(env) if shared_size else None
+    catalog = env.store.catalog
     rows: list[tuple[int, ImageSummary]] = []
     for image in env.store.all():
         fields = ImageFilterFields(image.created, image.config.Labels or {})
@@ -64,10 +65,10 @@ def list_images(
             continue
         if (since is not None and created_ns <= since) or not matches_labels(fields, filters):
             continue
-        references = env.store.references(image.id)
-        if not references and env.store.indexes.find_index_references(image.id):
+        index_names = catalog.indexes.find_index_references(image.id)
+        if index_names and not catalog.has_own_name(image.id, index_names):
             continue
-        names = [parse_normalized(reference) for reference in references]
+        names = catalog.list_names(image.id)
         matching_names = [
             name for name in names if matches_reference(name, filters.get("reference", ()))
         ]
@@ -80,7 +81,7 @@ def list_images(
             if shared_sizes is None
             else sum(shared_sizes.get(chain, 0) for chain in image.chain_ids)
         )
-        index = next(filter(None, map(env.store.indexes.get, references)), None)
+        index = catalog.find_image_index(image.id)
         container_count = sum(
             container_counts[image_id] for image_id in {image.id, *(index.images if index else ())}
         )
@@ -94,6 +95,8 @@ def list_images(
         )
         if image.parent:
             row = replace(row, ParentId=find_parent_id(env, image))
+        if version >= DESCRIPTOR_SINCE:
+            row = replace(row, Descriptor=(index or image).descriptor or UNSET)
         if manifests:
             row = replace(row, Manifests=summarize_manifests(env, image, index))
         rows.append((created_ns, row))
@@ -108,6 +111,7 @@ def get_cached_image_list(env: ImagesEnv, version: tuple[int, int]) -> bytes:
         "listing",
         version < _NONE_TAGS_REMOVED_IN,
         version < _VIRTUAL_SIZE_REMOVED_IN,
+        version >= DESCRIPTOR_SINCE,
         count_containers,
     )
     image_refs = env.container_image_refs()

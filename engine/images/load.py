@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 
 from api.errors import InvalidArgument, NotFound
@@ -11,12 +12,13 @@ from api.references import parse_normalized
 from engine.core.images.chain import chain_ids
 from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
 from engine.core.images.platform import format_platform, matches_platform
+from engine.images.add_platform import merge_index
 from engine.images.archive_plan import PlannedImage, PlannedIndex, plan_archive
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.layer_compression import has_legacy_compression
 from engine.images.progress import NO_PROGRESS, ProgressOutput
-from engine.images.record import ImageRecord, IndexEntry, IndexRecord
+from engine.images.record import ImageRecord, IndexEntry
 from engine.images.register import LayerBlob, register_image, unpack_layers
 from engine.images.release import release
 from engine.images.tag_index import rollback_on_failure, tag_index
@@ -36,7 +38,7 @@ class LoadedImage:
 async def load(
     env: ImagesEnv,
     chunks: AsyncIterator[bytes],
-    platform: OciPlatform | None = None,
+    platforms: Sequence[OciPlatform] = (),
     progress: ProgressOutput = NO_PROGRESS,
 ) -> AsyncIterator[LoadedImage]:
     """Load the images of an archive, and yield each image once it is registered.
@@ -46,10 +48,10 @@ async def load(
     """
     staging = await env.blobs.stage(chunks)
     try:
-        plan = plan_archive(staging, env.platform, platform)
+        plan = plan_archive(staging, env.platform, platforms)
         env.check_names(parse_normalized(name) for planned in plan for name in planned.references)
         for planned in plan:
-            _check_platform(staging, planned, platform)
+            _check_platform(staging, planned, platforms)
             if planned.index is None:
                 image = await _load_image(env, staging, planned, progress)
             else:
@@ -61,16 +63,16 @@ async def load(
 
 
 def _check_platform(
-    staging: StagedArchive, planned: PlannedImage, requested: OciPlatform | None
+    staging: StagedArchive, planned: PlannedImage, requested: Sequence[OciPlatform]
 ) -> None:
-    """Reject an image that does not match the requested platform. Errors: NotFound."""
+    """Reject an image that matches none of the requested platforms. Errors: NotFound."""
     config = parse_image_config(staging.read(planned.config, MAX_CONFIG_BYTES))
     actual = OciPlatform(os=config.os, architecture=config.architecture, variant=config.variant)
-    if requested is not None and not matches_platform(actual, requested):
+    if requested and not any(matches_platform(actual, platform) for platform in requested):
         name = planned.references[0] if planned.references else planned.config
         raise NotFound(
             f"image {name} was found but its platform ({format_platform(actual)}) does not "
-            f"match the specified platform ({format_platform(requested)})"
+            f"match the specified platform ({', '.join(map(format_platform, requested))})"
         )
 
 
@@ -143,11 +145,9 @@ async def _load_index(
                 image_id = (await _load_image(env, staging, planned_image, progress)).id
             blobs = [staging.digest(name) for name in entry.members]
             entries.append(IndexEntry(descriptor=entry.descriptor, blobs=blobs, image=image_id))
-        native_id = next(
-            entry.image for entry in entries if entry.blobs[0] == staging.digest(planned.manifest)
-        )
-        record = IndexRecord(image=native_id, descriptor=index.descriptor, entries=entries)
-        return await tag_index(env, record, planned.references)
+        with ExitStack() as holds:
+            record = merge_index(env, index.descriptor, entries, planned.references, holds)
+            return await tag_index(env, record, planned.references)
 
 
 def _create_progress_callback(

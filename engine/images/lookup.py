@@ -43,13 +43,16 @@ def resolve_image_id(catalog: ImageCatalog, ref: str, may_abbreviate: Callable[[
 
 
 def find_index(catalog: ImageCatalog, ref: str) -> IndexRecord | None:
-    """Return the index of a reference; None for an image id."""
+    """Return the index of a reference or of an index's digest; None for an image id."""
     if ref.startswith("sha256:") or (len(ref) == 64 and _HEX.fullmatch(ref)):
-        return None
-    reference = parse_normalized(ref)
-    if reference.digest:
-        return catalog.indexes.get(f"{reference.name}@{reference.digest}")
-    return catalog.indexes.get(str(reference.with_default_tag()))
+        return _find_index_by_digest(catalog, f"sha256:{ref.removeprefix('sha256:')}")
+    names = catalog.find_references(parse_normalized(ref))
+    return catalog.indexes.get(names[0]) if names else None
+
+
+def _find_index_by_digest(catalog: ImageCatalog, digest: str) -> IndexRecord | None:
+    indexes = (i for i in catalog.indexes.all().values() if i.descriptor.digest == digest)
+    return max(indexes, key=lambda index: len(index.entries), default=None)
 
 
 def _find_by_digest(catalog: ImageCatalog, digest: str) -> str | None:
@@ -57,23 +60,23 @@ def _find_by_digest(catalog: ImageCatalog, digest: str) -> str | None:
     if digest in catalog.images:
         return digest
     for image in catalog.images.values():
-        if image.manifest_digest == digest:
+        if digest in (image.manifest_digest, image.descriptor and image.descriptor.digest):
             return image.id
-    for index in catalog.indexes.all().values():
-        if index.descriptor.digest == digest:
-            return index.image
-    return None
+    for listing in catalog.indexes.all().values():
+        for entry in listing.entries:
+            if entry.image and entry.listed.digest == digest:
+                return entry.image
+    index = _find_index_by_digest(catalog, digest)
+    return index.image if index else None
 
 
 def _find_by_reference(catalog: ImageCatalog, reference: Reference) -> str | None:
-    if not reference.digest:
-        return catalog.references.get(str(reference.with_default_tag()))
-    by_digest = catalog.references.get(f"{reference.name}@{reference.digest}")
-    if by_digest is None and reference.digest in catalog.images:
-        references = catalog.references_by_image.get(reference.digest, ())
-        names = {parse_normalized(name).name for name in references}
-        return reference.digest if reference.name in names else None
-    return by_digest
+    if names := catalog.find_references(reference):
+        return catalog.references[names[0]]
+    # `NAME@ID` finds an image that has a name in that repository.
+    references = catalog.references_by_image.get(reference.digest, ())
+    repositories = {parse_normalized(name).name for name in references}
+    return reference.digest if reference.name in repositories else None
 
 
 def _with_tag(ref: str) -> str:

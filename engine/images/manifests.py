@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 import msgspec
-from msgspec import UNSET
+from msgspec.structs import replace
 
+from api.errors import SkepError
 from api.types.images import (
     AttestationManifestData,
     ImageManifestData,
@@ -17,17 +18,19 @@ from api.types.images import (
 from engine.core.images.index_document import attested_digest, create_descriptor
 from engine.core.images.push_plan import detect_compression, encode_manifest
 from engine.images.env import ImagesEnv
-from engine.images.record import ImageRecord, IndexRecord
+from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from registry.core.manifest import (
     OCI_CONFIG,
     OCI_LAYER,
     OCI_MANIFEST,
     Descriptor,
+    ImageIndex,
     Manifest,
     parse_manifest,
 )
 
 _MAGIC_BYTES = 4
+_GZIP_SIZE_BYTES = 4  # RFC 1952, ISIZE
 
 
 def get_manifest(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, bytes]:
@@ -71,6 +74,53 @@ def generate_manifest(
     return create_descriptor(document, OCI_MANIFEST), document
 
 
+def with_descriptor(env: ImagesEnv, image: ImageRecord) -> ImageRecord:
+    """Add the descriptor of the manifest that `save` writes, unless a blob is lost or damaged."""
+    try:
+        descriptor, _ = read_stored_manifest(env, image) or generate_manifest(
+            env, image, _describe_decompressed_layers(env, image)
+        )
+    except (SkepError, OSError):
+        return image
+    return replace(image, descriptor=descriptor)
+
+
+def has_only_gzip_layers(env: ImagesEnv, image: ImageRecord) -> bool:
+    """Return whether a push and a save can both use an image's blobs unchanged."""
+    return all(_is_gzip(env, digest) for digest in reversed(image.layer_digests))
+
+
+def _is_gzip(env: ImagesEnv, digest: str) -> bool:
+    return detect_compression(env.blobs.head(digest, _MAGIC_BYTES)) == "gzip"
+
+
+def _describe_decompressed_layers(env: ImagesEnv, image: ImageRecord) -> dict[str, Descriptor]:
+    """Describe the gzip layers that `save` decompresses, by the digests of their blobs.
+
+    The sizes come from gzip's trailer, so that a build need not read its base image. The trailer
+    is too small for a layer of 4 GiB or of several members, which is then left out.
+    """
+    if has_only_gzip_layers(env, image):
+        return {}
+    descriptors = {}
+    for digest, diff_id, chain in zip(
+        image.layer_digests, image.diff_ids, image.chain_ids, strict=True
+    ):
+        if digest != diff_id and _is_gzip(env, digest):
+            size = int.from_bytes(env.blobs.tail(digest, _GZIP_SIZE_BYTES), "little")
+            layer = env.store.layer(chain)
+            if size > (layer.size if layer else 0):
+                descriptors[digest] = Descriptor(mediaType=OCI_LAYER, digest=diff_id, size=size)
+    return descriptors
+
+
+def read_index(env: ImagesEnv, descriptor: Descriptor) -> ImageIndex:
+    """Return a stored index document."""
+    document = parse_manifest(env.blobs.read(descriptor.digest))
+    assert isinstance(document, ImageIndex)
+    return document
+
+
 def _layer_descriptor(env: ImagesEnv, digest: str) -> Descriptor:
     compression = detect_compression(env.blobs.head(digest, _MAGIC_BYTES))
     return _descriptor(env, f"{OCI_LAYER}+{compression}" if compression else OCI_LAYER, digest)
@@ -85,29 +135,40 @@ def summarize_manifests(
 ) -> list[ImageManifestSummary]:
     """Summarize each manifest of an index or, without an index, the image's manifest."""
     if index is None:
-        descriptor, document = get_manifest(env, image)
+        if image.descriptor is None:
+            return []
         blobs = {image.id, *image.layer_digests}
-        content_bytes = len(document) + sum(env.blobs.size(digest) for digest in blobs)
-        return [_summarize_image(env, image, descriptor, content_bytes)]
-    summaries = []
-    for entry in index.entries:
-        content_bytes = sum(env.blobs.size(digest) for digest in {*entry.blobs})
-        entry_image = env.store.find(entry.image)
-        if entry_image is not None:
-            summaries.append(_summarize_image(env, entry_image, entry.descriptor, content_bytes))
-            continue
-        subject = attested_digest(entry.descriptor)
-        summaries.append(
-            ImageManifestSummary(
-                ID=entry.descriptor.digest,
-                Descriptor=entry.descriptor,
-                Available=True,
-                Size=ManifestSize(Total=content_bytes, Content=content_bytes),
-                Kind="attestation" if subject else "unknown",
-                AttestationData=AttestationManifestData(subject) if subject else UNSET,
-            )
+        content_bytes = image.descriptor.size + sum(env.blobs.size(digest) for digest in blobs)
+        return [_summarize_image(env, image, image.descriptor, content_bytes)]
+    entries = {entry.listed.digest: entry for entry in index.entries}
+    return [
+        _summarize_entry(env, descriptor, entries.get(descriptor.digest))
+        for descriptor in read_index(env, index.descriptor).manifests
+    ]
+
+
+def _summarize_entry(
+    env: ImagesEnv, descriptor: Descriptor, entry: IndexEntry | None
+) -> ImageManifestSummary:
+    """Summarize a manifest of an index; `entry` is None if the manifest is not stored."""
+    content_bytes = sum(map(env.blobs.size, {*entry.blobs})) if entry else 0
+    if entry and (image := env.store.find(entry.image)):
+        return _summarize_image(env, image, descriptor, content_bytes)
+    summary = ImageManifestSummary(
+        ID=descriptor.digest,
+        Descriptor=descriptor,
+        Available=entry is not None,
+        Size=ManifestSize(Total=content_bytes, Content=content_bytes),
+        Kind="unknown",
+    )
+    if subject := attested_digest(descriptor):
+        return replace(
+            summary, Kind="attestation", AttestationData=AttestationManifestData(subject)
         )
-    return summaries
+    if entry is None and descriptor.platform:
+        data = ImageManifestData(descriptor.platform, [], UnpackedSize(0))
+        return replace(summary, Kind="image", ImageData=data)
+    return summary
 
 
 def _summarize_image(

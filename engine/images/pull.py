@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from functools import partial
+from contextlib import ExitStack
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from api.errors import InvalidArgument, NoSpaceLeft, NotFound
 from api.ids import short_id
@@ -13,6 +14,7 @@ from api.references import Reference, is_digest, parse_normalized
 from api.types.registry import AuthConfig
 from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
 from engine.core.images.image_names import check_not_ambiguous
+from engine.core.images.index_document import attested_digest
 from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.images.pull_plan import (
     LayerPlan,
@@ -21,19 +23,22 @@ from engine.core.images.pull_plan import (
     choose_manifest,
     plan_layers,
 )
-from engine.images.add_platform import add_platform
+from engine.images.add_platform import combine_platforms, merge_index
+from engine.images.create_index import store_document, store_image_entry
 from engine.images.env import ImagesEnv
 from engine.images.fetch import fetch_layer
 from engine.images.progress import NO_PROGRESS, ProgressOutput
-from engine.images.record import ImageRecord
-from engine.images.register import register_image, single_chunk
+from engine.images.record import ImageRecord, IndexEntry, IndexRecord
+from engine.images.register import create_record, put_image, single_chunk
 from engine.images.release import release
 from engine.images.reuse import may_reuse_blob
-from engine.images.tag_index import rollback_on_failure
+from engine.images.tag_index import tag_index
 from engine.ports.storage import Layer
 from process.error_groups import unwrap_group
+from process.lazy_imports import lazy_imports
 from registry.core.digest import algorithm_of, digest_of
 from registry.core.manifest import (
+    OCI_INDEX,
     Descriptor,
     ImageIndex,
     Manifest,
@@ -42,6 +47,9 @@ from registry.core.manifest import (
 )
 from registry.credentials import has_credentials
 from registry.port import FetchedManifest
+
+with lazy_imports():
+    from engine.images import pull_attestations
 
 
 class PlatformMismatch(NotFound):
@@ -65,6 +73,16 @@ class _PullRequest(Struct, frozen=True):
     parsed_platform: OciPlatform
     auth: AuthConfig | None
     keep_other_platforms: bool = False
+    with_attestations: bool = False
+
+
+class _ResolvedIndex(Struct, frozen=True):
+    """An index in the registry, with its entries for the chosen image and for its attestations."""
+
+    descriptor: Descriptor
+    document: bytes
+    entry: Descriptor
+    attestations: list[Descriptor]
 
 
 class _ResolvedImage(Struct, frozen=True):
@@ -74,6 +92,7 @@ class _ResolvedImage(Struct, frozen=True):
     digest: str
     document: bytes
     config: bytes
+    index: _ResolvedIndex | None
 
 
 async def pull(
@@ -85,19 +104,24 @@ async def pull(
     progress: ProgressOutput = NO_PROGRESS,
     *,
     keep_other_platforms: bool = False,
+    with_attestations: bool = False,
 ) -> list[ImageRecord]:
     """Pull images, and return their records.
 
     `tag` may be a digest; if neither argument has a tag, all tags are pulled. No progress is
-    reported until the first manifest is fetched. With `keep_other_platforms`, the tag keeps its
-    local images for other platforms, in an index that also lists the pulled image.
+    reported until the first manifest is fetched. A name keeps the platforms that the registry's
+    index still lists. With `keep_other_platforms`, the tag also keeps all its other platforms.
 
     Errors:  InvalidArgument, NotFound, Internal (the registry is unreachable or returns an error).
     """
     base_reference = parse_pull_reference(reference, tag)
     await env.check_registry(base_reference.domain)
     request = _PullRequest(
-        platform, parse_platform(platform, env.platform), auth, keep_other_platforms
+        platform,
+        parse_platform(platform, env.platform),
+        auth,
+        keep_other_platforms,
+        with_attestations,
     )
     if base_reference.tag or base_reference.digest:
         references = [base_reference]
@@ -171,7 +195,8 @@ async def _pull_one(
     names = [str(reference.bare().with_digest(fetched.digest))]
     if reference.tag and not reference.digest:
         names.append(str(reference))
-    previous_id = env.store.get_image_id(names[-1])
+    previous = env.store.indexes.get(names[-1])
+    previous_ids = {env.store.get_image_id(names[-1]), *(previous.images if previous else ())}
     record = await _fetch_image(env, reference, resolved, plans, names, request, progress)
     env.events.publish(
         "image",
@@ -180,7 +205,7 @@ async def _pull_one(
         {**(record.config.Labels or {}), "name": reference.familiar_name},
         env.event_owner,
     )
-    return record, previous_id != record.id
+    return record, record.id not in previous_ids
 
 
 async def _fetch_image(
@@ -201,35 +226,82 @@ async def _fetch_image(
     blobs = [resolved.digest, config_digest, *(plan.blob.digest for plan in plans)]
     chains = [plan.chain_id for plan in plans]
     try:
-        with env.store.holding([*blobs, *chains]):
+        with env.store.holding([*blobs, *chains]), ExitStack() as holds:
             layer_digests = _select_layer_blobs(env, reference, plans)
             layers = await _fetch_layers(env, reference, plans, layer_digests, request, progress)
             await env.blobs.ingest(
                 single_chunk(resolved.config), config_digest, len(resolved.config)
             )
-            await env.blobs.ingest(
-                single_chunk(resolved.document), resolved.digest, len(resolved.document)
-            )
             matches_manifest = layer_digests == [plan.blob.digest for plan in plans]
             manifest_digest = resolved.digest if matches_manifest else ""
-            is_private = has_credentials(request.auth) and env.store.has_policy()
-            register = partial(
-                register_image,
-                env,
-                config_digest,
-                manifest_digest,
-                layers,
-                layer_digests,
-                is_private=is_private,
+            if matches_manifest:
+                await env.blobs.ingest(
+                    single_chunk(resolved.document), resolved.digest, len(resolved.document)
+                )
+            image = await create_record(
+                env, config_digest, manifest_digest, layers, layer_digests, holds
             )
-            if request.keep_other_platforms:
-                async with rollback_on_failure(env):
-                    return await add_platform(env, await register([]), names)
-            return await register(names)
+            entries = []
+            if index := resolved.index:
+                entries.append(await _store_entry(env, index, image, manifest_digest, holds))
+                if index.attestations and request.with_attestations:
+                    entries += await pull_attestations.pull_attestations(
+                        env, names[0], index.attestations, request.auth, progress, holds
+                    )
+            # Concurrent pulls of a repository's platforms must see each other's entries.
+            with env.store.named_lock(f"name {reference.name}") as lock:
+                async with lock:
+                    merged = (
+                        merge_index(env, index.descriptor, entries, names, holds) if index else None
+                    )
+                    return await _register(env, image, layers, merged, names, request, holds)
     except BaseException as error:
         discard_blobs = isinstance(error, InvalidArgument | NoSpaceLeft)
         await release(env, blobs if discard_blobs else [], chains)
         raise
+
+
+async def _store_entry(
+    env: ImagesEnv,
+    index: _ResolvedIndex,
+    image: ImageRecord,
+    manifest_digest: str,
+    holds: ExitStack,
+) -> IndexEntry:
+    """Store an index; return the image's entry. `manifest_digest` is "" if other blobs are used."""
+    await store_document(env, index.document, holds, index.descriptor.digest)
+    if manifest_digest:
+        blobs = [manifest_digest, image.config_digest or image.id, *image.layer_digests]
+        return IndexEntry(descriptor=index.entry, blobs=blobs, image=image.id)
+    entry = await store_image_entry(env, image, index.entry.platform or image.platform, holds)
+    return replace(entry, original=index.entry)
+
+
+async def _register(
+    env: ImagesEnv,
+    image: ImageRecord,
+    layers: list[Layer],
+    index: IndexRecord | None,
+    names: list[str],
+    request: _PullRequest,
+    holds: ExitStack,
+) -> ImageRecord:
+    """Write a pulled image, and point its digest and its tag, if any, to it or to its index."""
+    digest_name, *tags = names
+    combined = None
+    # In a scope, a tag next to a registry's digest must not lead to an image that was built there.
+    if tags and request.keep_other_platforms and env.access is None:
+        combined = await combine_platforms(env, tags[0], image, index, holds)
+    names = [digest_name] if combined else names
+    is_private = has_credentials(request.auth) and env.store.has_policy()
+    if index is None or index.image == image.id:
+        image = await put_image(env, image, layers, names, index, is_private=is_private)
+    else:
+        await put_image(env, image, layers, [], is_private=is_private)
+        await tag_index(env, index, names)
+    if combined:
+        await tag_index(env, combined, tags)
+    return image
 
 
 async def _resolve(
@@ -238,9 +310,17 @@ async def _resolve(
     """Resolve a name to the manifest and the configuration for a platform."""
     manifest = parse_manifest(fetched.document)
     check_media_type(reference.familiar, fetched.media_type, manifest)
-    digest, document = fetched.digest, fetched.document
+    digest, document, index = fetched.digest, fetched.document, None
     if isinstance(manifest, ImageIndex):
         entry = choose_manifest(manifest, request.parsed_platform)
+        index = _ResolvedIndex(
+            Descriptor(
+                mediaType=manifest.mediaType or OCI_INDEX, digest=digest, size=len(document)
+            ),
+            document,
+            entry,
+            [other for other in manifest.manifests if attested_digest(other) == entry.digest],
+        )
         platform_manifest = await env.registry.manifest(
             reference.bare().with_digest(entry.digest), request.auth
         )
@@ -250,9 +330,8 @@ async def _resolve(
             raise InvalidArgument(f"{entry.digest} does not match its entry in the manifest list")
         digest, document = platform_manifest.digest, platform_manifest.document
     check_image(manifest)
-    return _ResolvedImage(
-        manifest, digest, document, await _fetch_config(env, reference, manifest.config, request)
-    )
+    config = await _fetch_config(env, reference, manifest.config, request)
+    return _ResolvedImage(manifest, digest, document, config, index)
 
 
 async def _fetch_config(

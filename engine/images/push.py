@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
 from dataclasses import dataclass
 
 from api.errors import InvalidArgument, NotFound
@@ -15,9 +16,9 @@ from engine.core.images.push_plan import build_manifest, encode_manifest, find_r
 from engine.images.attested_tag import fetch_attested_index
 from engine.images.env import ImagesEnv
 from engine.images.progress import NO_PROGRESS, ProgressOutput
-from engine.images.push_index import push_index
+from engine.images.push_index import push_index, reduce_index
 from engine.images.record import ImageRecord, IndexRecord
-from engine.images.select_platform import choose_image
+from engine.images.select_platform import choose_image, with_index_blobs
 from engine.images.upload import (
     LayerToPush,
     PushTarget,
@@ -115,9 +116,14 @@ async def _push_all(
         if env.store.get_image_id(str(reference)) is None:
             raise NoSuchTag(reference)
         image = _select_image(env, reference, platform)
-        index = None if platform else env.store.indexes.get(str(reference))
-        target = PushTarget(reference, auth)
-        results.append(await _push_one(env, target, image, index, progress, manifest_hook))
+        index = env.store.indexes.get(str(reference))
+        image, target = with_index_blobs(image, index), PushTarget(reference, auth)
+        with ExitStack() as holds:
+            if platform:
+                index = None
+            elif index and index.is_partial:
+                index = await reduce_index(env, index, progress, holds)
+            results.append(await _push_one(env, target, image, index, progress, manifest_hook))
     return results
 
 
@@ -161,10 +167,10 @@ async def _push_one(
     tag = target.reference.tag
     progress.report_message(f"{tag}: digest: {digest} size: {len(document)}")
     progress.report_aux({"Tag": tag, "Digest": digest, "Size": len(document)})
-    if env.store.find(image.id) is not None:
+    if (stored := env.store.find(image.id)) is not None:
         name = str(target.reference.bare().with_digest(digest))
         has_all_images = index is not None and all(map(env.store.find, index.images))
-        await env.store.put(image, [], [name], index if has_all_images else None)
+        await env.store.put(stored, [], [name], index if has_all_images else None)
     env.events.publish(
         "image",
         "push",

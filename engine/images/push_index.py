@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 from api.ids import short_id
+from engine.core.images.index_document import create_descriptor, replace_entries
+from engine.images.create_index import store_document
 from engine.images.env import ImagesEnv
 from engine.images.progress import ProgressOutput
 from engine.images.record import IndexEntry, IndexRecord
+from engine.images.select_platform import select_entries
 from engine.images.upload import (
     LayerToPush,
     PushTarget,
@@ -21,6 +25,25 @@ from process.error_groups import unwrap_group
 
 # The digests in an index must not change, so uncompressed layers are pushed without gzip.
 _UNCOMPRESSED = "none"
+
+
+async def reduce_index(
+    env: ImagesEnv, index: IndexRecord, progress: ProgressOutput, holds: ExitStack
+) -> IndexRecord | None:
+    """Store an index of a partial index's images; None for one image, which is pushed alone."""
+    progress.report_message(
+        f"Only a part of {index.descriptor.digest} is on this node: pushing the stored platforms"
+    )
+    if len(index.images) == 1:
+        return None
+    holds.enter_context(env.store.holding(index.blobs))
+    entries = select_entries(index, index.images)
+    document = replace_entries(
+        env.blobs.read(index.descriptor.digest), [entry.descriptor for entry in entries]
+    )
+    await store_document(env, document, holds)
+    descriptor = create_descriptor(document, index.descriptor.mediaType)
+    return IndexRecord(image=index.image, descriptor=descriptor, entries=entries)
 
 
 async def push_index(

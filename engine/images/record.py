@@ -15,7 +15,8 @@ class ImageRecord(Struct, frozen=True, kw_only=True):
     another digest algorithm for that blob. `layer_digests` identify the stored, possibly compressed
     blobs; `diff_ids` and `chain_ids` identify the same layers. All three lists start at the base
     layer. `size` is the total size of the unpacked layers in bytes. `created` is RFC 3339. `parent`
-    is the id of a committed image's parent.
+    is the id of a committed image's parent. `descriptor` describes the manifest that a saved
+    archive has; it is None in an older release's record, and if a blob is lost.
     """
 
     id: str
@@ -35,6 +36,7 @@ class ImageRecord(Struct, frozen=True, kw_only=True):
     chain_ids: list[str] = field(default_factory=list)
     size: int = 0
     tagged_ns: int = 0
+    descriptor: Descriptor | None = None
 
     @property
     def platform(self) -> OciPlatform:
@@ -53,11 +55,19 @@ class IndexEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `blobs` are the manifest itself, its configuration, and its layers, base first. `image` is the
     id of the image that it describes, or "" for another artifact, such as an attestation.
+    If a pull reused layers in another compression, `descriptor` describes a manifest of the stored
+    blobs, and `original` the manifest in the registry's index.
     """
 
     descriptor: Descriptor
     blobs: list[str]
     image: str = ""
+    original: Descriptor | None = None
+
+    @property
+    def listed(self) -> Descriptor:
+        """The descriptor that the index document has for this entry."""
+        return self.original or self.descriptor
 
     @property
     def layers(self) -> list[str]:
@@ -70,17 +80,23 @@ class IndexRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `descriptor` describes the index's blob. `image` is the id of the image for the host's platform,
     to which the index's reference also points. If the reference points to a different image, the
-    record is stale: a release without index support has moved the tag.
+    record is stale: a release without index support has moved the tag. With `is_partial`, the
+    document lists manifests that are not stored, such as those of platforms that were not pulled.
     """
 
     image: str
     descriptor: Descriptor
     entries: list[IndexEntry]
+    is_partial: bool = False
+
+    def find_entry(self, image_id: str) -> IndexEntry | None:
+        """Return the entry of an image."""
+        return next((entry for entry in self.entries if entry.image == image_id), None)
 
     @property
     def images(self) -> list[str]:
         """The ids of the images in the index."""
-        return [entry.image for entry in self.entries if entry.image]
+        return list(dict.fromkeys(entry.image for entry in self.entries if entry.image))
 
     @property
     def blobs(self) -> list[str]:

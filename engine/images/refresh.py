@@ -15,14 +15,20 @@ _TIMEOUT_S = 5.0
 async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> None:
     """Pull a local image again if its registry has a different image under the tag.
 
-    Image ids and digest references are immutable, so they are not checked.
+    Image ids and pulled digests are immutable, so they are not checked. A local digest is pulled,
+    because only a pull shows that the image is in that repository.
     Errors:  as `inspect_distribution` and `pull`; the local image is then unchanged.
     """
     if name.startswith("sha256:") or name == env.store.resolve_id(name).removeprefix("sha256:"):
         return
     reference = parse_normalized(name).with_default_tag()
+    if reference.digest:
+        if any("@" not in stored for stored in env.store.catalog.find_references(reference)):
+            await inspect_distribution(env, name, auth, _TIMEOUT_S)
+            await pull(env, name, reference.digest, "", auth)
+        return
     image_id = env.store.get_image_id(str(reference))
-    if reference.digest or image_id is None or _is_local_only(env, reference):
+    if image_id is None or _is_local_only(env, reference):
         return
     digest = (await inspect_distribution(env, name, auth, _TIMEOUT_S)).descriptor.digest
     if env.store.get_image_id(str(reference.bare().with_digest(digest))) != image_id:

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import ExitStack
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from api.errors import InvalidArgument
 from engine.core.images.chain import chain_id, chain_ids
 from engine.core.images.image_config import parse_image_config
+from engine.core.images.push_plan import build_manifest, encode_manifest
 from engine.images.env import ImagesEnv
-from engine.images.record import ImageRecord, LayerRecord
+from engine.images.manifests import has_only_gzip_layers, read_stored_manifest, with_descriptor
+from engine.images.record import ImageRecord, IndexRecord, LayerRecord
 from engine.images.reuse import verify_diff_id
 from engine.ports.storage import Layer
 from process.error_groups import unwrap_group
@@ -94,17 +98,31 @@ async def register_image(
     layer_digests: Sequence[str],
     references: Sequence[str],
     parent: str = "",
-    *,
-    is_private: bool = False,
 ) -> ImageRecord:
     """Register an image with a stored configuration, unpacked layers and references.
 
     The image id is always a sha256 digest, even if `config_digest` uses another algorithm.
     `references` are normalized and have a tag or digest; they are moved from other images if
     necessary. `layer_digests` identify the stored blobs, base first. The caller publishes events.
-    An administrator's image is shared with all scopes, unless `is_private` is set.
     Errors:  InvalidArgument if the configuration is malformed or its diff ids do not match.
     """
+    with ExitStack() as holds:
+        image = await create_record(
+            env, config_digest, manifest_digest, layers, layer_digests, holds
+        )
+        image = replace(image, parent=parent or image.parent)
+        return await put_image(env, image, layers, references)
+
+
+async def create_record(
+    env: ImagesEnv,
+    config_digest: str,
+    manifest_digest: str,
+    layers: Sequence[Layer],
+    layer_digests: Sequence[str],
+    holds: ExitStack,
+) -> ImageRecord:
+    """Return the record for `put_image`; `holds` protects its new blobs. See `register_image`."""
     document = env.blobs.read(config_digest)
     config = parse_image_config(document)
     if config.rootfs.diff_ids != [layer.diff_id for layer in layers]:
@@ -117,7 +135,7 @@ async def register_image(
         id=image_id,
         config_digest=config_digest if config_digest != image_id else "",
         manifest_digest=manifest_digest or (existing.manifest_digest if existing else ""),
-        parent=parent or (existing.parent if existing else ""),
+        parent=existing.parent if existing else "",
         config=config.config,
         created=config.created or "",
         author=config.author,
@@ -130,13 +148,45 @@ async def register_image(
         diff_ids=[layer.diff_id for layer in layers],
         chain_ids=[layer.chain_id for layer in layers],
         size=sum(layer.size for layer in layers),
-        tagged_ns=env.clock.now_ns() if references else (existing.tagged_ns if existing else 0),
+        tagged_ns=existing.tagged_ns if existing else 0,
     )
+    if not manifest_digest and layers:
+        record = await _ensure_manifest(env, record, holds)
+    if existing and existing.manifest_digest not in ("", record.manifest_digest):
+        env.store.indexes.gc_candidates.add(existing.manifest_digest)
+    return with_descriptor(env, record)
+
+
+async def _ensure_manifest(env: ImagesEnv, image: ImageRecord, holds: ExitStack) -> ImageRecord:
+    """Store the manifest that a push would send, unless the push must compress a layer first."""
+    if not has_only_gzip_layers(env, image) or read_stored_manifest(env, image):
+        return image
+    config, *layers = [(blob, env.blobs.size(blob)) for blob in (image.id, *image.layer_digests)]
+    manifest = build_manifest(config, layers, ["gzip"] * len(layers), is_oci=False)
+    document = encode_manifest(manifest)
+    digest = digest_of(document)
+    holds.enter_context(env.store.holding([digest]))
+    await env.blobs.ingest(single_chunk(document), digest)
+    return replace(image, manifest_digest=digest)
+
+
+async def put_image(
+    env: ImagesEnv,
+    image: ImageRecord,
+    layers: Sequence[Layer],
+    references: Sequence[str],
+    index: IndexRecord | None = None,
+    *,
+    is_private: bool = False,
+) -> ImageRecord:
+    """Write an image. An administrator's is shared with all scopes, unless `is_private` is set."""
+    if references:
+        image = replace(image, tagged_ns=env.clock.now_ns())
     layer_records = [LayerRecord(layer.diff_id, layer.chain_id, layer.size) for layer in layers]
-    await env.store.put(record, layer_records, references, owners=() if is_private else None)
+    await env.store.put(image, layer_records, references, index, () if is_private else None)
     if not is_private:
-        await env.store.share(record.id)
-    return record
+        await env.store.share(image.id)
+    return image
 
 
 async def single_chunk(document: bytes) -> AsyncIterator[bytes]:

@@ -5,9 +5,13 @@ Content that is held (see `ImageStore.hold`) by a running operation or the build
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 
+from api.errors import Internal
 from engine.images.env import ImagesEnv
+from engine.images.manifests import with_descriptor
 
 
 async def release(env: ImagesEnv, digests: Iterable[str], chain_ids: Iterable[str]) -> list[str]:
@@ -54,6 +58,14 @@ async def _forget_incomplete_indexes(env: ImagesEnv) -> None:
         await env.store.forget_indexes(incomplete)
 
 
+async def _add_descriptors(env: ImagesEnv) -> None:
+    """Give the images of an older release their digests."""
+    if images := [image for image in env.store.all() if image.descriptor is None]:
+        described = await asyncio.to_thread(lambda: [with_descriptor(env, i) for i in images])
+        with suppress(Internal):  # a full disk must not stop the start; the next one tries again
+            await env.store.upgrade_records(described)
+
+
 async def restore(env: ImagesEnv) -> None:
     """Load the records at startup, and delete partial or unreferenced blobs and layers.
 
@@ -63,3 +75,4 @@ async def restore(env: ImagesEnv) -> None:
     await _forget_incomplete_indexes(env)
     await env.blobs.sweep(env.store.digests_in_use() | env.store.held())
     await env.snapshotter.sweep(env.store.chains_in_use() | env.store.held())
+    await _add_descriptors(env)

@@ -2,18 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
-from api.errors import Conflict
+from msgspec.structs import replace
+
+from api.errors import Conflict, NotFound
 from api.ids import short_id
 from api.references import Reference, parse_normalized
 from api.types.images import ImageDeleteItem
 from engine.core.images.image_removal import ContainerUse, plan_removal
+from engine.core.images.index_document import attested_digest
+from engine.core.images.platform import format_platform, normalize_platform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
-from engine.images.record import ImageRecord
+from engine.images.record import ImageRecord, IndexRecord
 from engine.images.release import release
-from engine.images.select_platform import check_platform, is_id_or_digest, match_entries
+from engine.images.select_platform import (
+    check_platform,
+    choose_default_image,
+    is_id_or_digest,
+    resolve_index,
+)
 from registry.core.manifest import OciPlatform
 
 
@@ -22,22 +31,26 @@ async def remove(
 ) -> list[ImageDeleteItem]:
     """Untag an image, and delete it and its unshared layers if that was its last reference.
 
-    With `platforms`, the image must match one of them. Removing the reference of an index also
-    deletes the index, and any of its images that have no other reference.
+    With `platforms`, an index that has other platforms too loses only these. Removing the reference
+    of an index also deletes the index, and any of its images that have no other reference.
     Errors:  NoSuchImage, NotFound (platform mismatch), Conflict (in use, or multiple tags).
     """
     image = env.store.resolve(ref)
-    if platforms:
-        _check_platforms(env, image, ref, platforms)
+    index = resolve_index(env, ref) if platforms else None
+    if index is None:
+        check_platform(image, ref, *platforms)
+    elif (selected := _select_platforms(env, index, ref, platforms)) != {*index.images}:
+        return await _remove_platforms(env, ref, image, selected, force=force)
     by_id = is_id_or_digest(image, ref)
     if by_id:
         _check_not_in_index(env, image)
     names = [parse_normalized(reference) for reference in env.store.references(image.id)]
     affected_ids = {image.id, *_find_orphaned_images(env, map(str, names))}
+    requested = [] if by_id else _resolve_stored_references(env, ref, image)
     plan = plan_removal(
         ref,
         image.id,
-        names,
+        [name for name in names if name not in requested[1:]],
         [
             ContainerUse(container.container_id, container.running)
             for container in env.container_image_refs()
@@ -45,8 +58,9 @@ async def remove(
         ],
         force=force,
         by_id=by_id,
-        requested_reference=None if by_id else _resolve_stored_reference(env, ref),
+        requested_reference=requested[0] if requested else None,
     )
+    plan = replace(plan, untag=[*plan.untag, *requested[1:]])
     items = [ImageDeleteItem(Untagged=name.familiar) for name in plan.untag]
     if not plan.delete or env.store.indexes.find_index_references(image.id):
         untagged = [str(name) for name in plan.untag]
@@ -78,22 +92,64 @@ async def delete_image(
     return deleted + await _delete_orphans(env, orphans)
 
 
-def _check_platforms(
-    env: ImagesEnv, image: ImageRecord, ref: str, platforms: Sequence[OciPlatform]
-) -> None:
-    """Reject a removal that matches none of the platforms, or only part of an index.
-
-    Errors:  NotFound, Conflict.
-    """
-    index = env.store.find_index(ref)
-    selected = {entry.image for entry in match_entries(index, platforms)} if index else set()
-    if not index or not selected:
-        check_platform(image, ref, *platforms)
-    elif selected != {*index.images}:
-        raise Conflict(
-            f"conflict: {ref} is a multi-platform image, and can only be removed as a whole: "
-            "omit the platform, or specify all of its platforms"
+def _select_platforms(
+    env: ImagesEnv, index: IndexRecord, ref: str, platforms: Sequence[OciPlatform]
+) -> set[str]:
+    """Return the images for exactly these platforms, not for compatible ones. Errors: NotFound."""
+    requested = [format_platform(normalize_platform(platform)) for platform in platforms]
+    selected = {
+        image.id
+        for entry in index.entries
+        if (image := env.store.find(entry.image))
+        and format_platform(normalize_platform(entry.listed.platform or image.platform))
+        in requested
+    }
+    if not selected:
+        raise NotFound(
+            f"image with reference {ref} was found but does not match the specified platform "
+            f"({', '.join(requested)})"
         )
+    return selected
+
+
+async def _remove_platforms(
+    env: ImagesEnv, ref: str, image: ImageRecord, image_ids: set[str], *, force: bool
+) -> list[ImageDeleteItem]:
+    """Remove images from the indexes of all of `image`'s names. Errors: Conflict."""
+    indexes = {
+        name: _without_images(env, index, image_ids)
+        for name in env.store.references(image.id)
+        if (index := env.store.indexes.get(name))
+        and image_ids & {*index.images}
+        and {*index.images} - image_ids
+    }
+    conflict = f"conflict: unable to remove a platform of {ref} (must be forced)"
+    if not force and sum("@" not in name for name in indexes) > 1:
+        raise Conflict(f"{conflict} - its other tags would lose the platform too")
+    for use in env.container_image_refs():
+        if not force and use.image_id in image_ids:
+            raise Conflict(f"{conflict} - container {short_id(use.container_id)} is using it")
+    await env.store.replace_indexes(indexes)
+    orphans = [
+        image_id
+        for image_id in sorted(image_ids)
+        if not env.store.indexes.find_index_references(image_id)
+        and not env.store.catalog.has_own_name(image_id, indexes)
+    ]
+    return await _delete_orphans(env, orphans)
+
+
+def _without_images(env: ImagesEnv, index: IndexRecord, image_ids: Collection[str]) -> IndexRecord:
+    """Drop images and their attestations. The index keeps its document, and so its digest."""
+    digests = {entry.listed.digest for entry in index.entries if entry.image in image_ids}
+    entries = [
+        entry
+        for entry in index.entries
+        if entry.image not in image_ids
+        and (entry.image or attested_digest(entry.listed) not in digests)
+    ]
+    default = choose_default_image(env, entries) if index.image in image_ids else index.image
+    return replace(index, image=default, entries=entries, is_partial=True)
 
 
 def _check_not_in_index(env: ImagesEnv, image: ImageRecord) -> None:
@@ -102,14 +158,18 @@ def _check_not_in_index(env: ImagesEnv, image: ImageRecord) -> None:
         name = parse_normalized(min(index_names)).familiar
         raise Conflict(
             f"conflict: unable to delete {short_id(image.id)} (cannot be forced) - image is "
-            f"part of the multi-platform image {name}: remove that reference instead"
+            f"part of the multi-platform image {name}: remove that reference instead, "
+            "or one of its platforms with --platform"
         )
 
 
 def _find_orphaned_images(env: ImagesEnv, names: Iterable[str]) -> list[str]:
     """Return the images that have no reference left once these names are removed."""
+    names = list(names)
     candidates = env.store.indexes.find_images_only_listed_by(names)
-    return [image_id for image_id in candidates if not env.store.references(image_id)]
+    return [
+        image_id for image_id in candidates if not env.store.catalog.has_own_name(image_id, names)
+    ]
 
 
 async def _delete_orphans(env: ImagesEnv, image_ids: Sequence[str]) -> list[ImageDeleteItem]:
@@ -129,9 +189,9 @@ def _is_layer_shared(env: ImagesEnv, image: ImageRecord, chain: str) -> bool:
     return any(chain in other.chain_ids for other in env.store.all() if other.id != image.id)
 
 
-def _resolve_stored_reference(env: ImagesEnv, ref: str) -> Reference:
-    """Return the stored form of a reference; a digest takes precedence over a tag."""
+def _resolve_stored_references(env: ImagesEnv, ref: str, image: ImageRecord) -> list[Reference]:
+    """Return the stored form of a reference; for a local digest, the image's tags that have it."""
     reference = parse_normalized(ref)
-    if reference.digest and env.store.get_image_id(f"{reference.name}@{reference.digest}"):
-        return reference.bare().with_digest(reference.digest)
-    return reference.with_default_tag()
+    names = env.store.catalog.find_references(reference)
+    own = [parse_normalized(name) for name in names if env.store.get_image_id(name) == image.id]
+    return own or [reference.with_default_tag()]

@@ -11,18 +11,23 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import msgspec
-from msgspec.structs import replace
 
 from api.errors import NoSuchImage
 from api.references import Reference, parse_normalized
-from engine.core.images.index_document import attested_digest, create_descriptor, filter_index
+from engine.core.images.index_document import create_descriptor, replace_entries
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.layer_compression import select_layers_to_decompress
 from engine.images.manifests import generate_manifest, read_stored_manifest
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.register import LayerBlob
-from engine.images.select_platform import choose_image, is_id_or_digest, match_entries
+from engine.images.select_platform import (
+    choose_image,
+    is_id_or_digest,
+    match_entries,
+    select_entries,
+    with_index_blobs,
+)
 from registry.core.digest import hex_of, is_canonical, layout_blob_path
 from registry.core.manifest import OCI_INDEX, OCI_LAYER, Descriptor, OciPlatform
 
@@ -85,29 +90,24 @@ def _select_images(
 ) -> Sequence[SavedImage]:
     images: dict[tuple[str, bytes], SavedImage] = {}
 
-    def add(image: ImageRecord, name: Reference | None) -> None:
-        if platforms:
-            image = choose_image(env, name.familiar if name else image.id, *platforms)
-        index_record = env.store.indexes.get(str(name)) if name else None
+    def add(ref: str, name: Reference | None) -> None:
+        index_record = env.store.find_index(ref)
+        image = with_index_blobs(choose_image(env, ref, *platforms), index_record)
         index = select_index(env, index_record, platforms) if index_record else None
-        if index and index_record:
-            image = _with_index_blobs(image, index_record)
         key = image.id, index.document if index else b""
         saved = images.setdefault(key, SavedImage(image, index=index))
-        if name is not None and name.tag and name not in saved.names:
+        if name is not None and not name.digest and name not in saved.names:
             saved.names.append(name)
 
     for ref in refs:
         tags = _list_repository_tags(env, ref)
         if tags:
-            for name, image_id in tags:
-                image = env.store.find(image_id)
-                assert image is not None
-                add(image, name)
+            for name in tags:
+                add(name.familiar, name)
             continue
         image = env.store.resolve(ref)
         by_id = is_id_or_digest(image, ref)
-        add(image, None if by_id else parse_normalized(ref).with_default_tag())
+        add(ref, None if by_id else parse_normalized(ref).with_default_tag())
     if not images:
         raise NoSuchImage("")
     return list(images.values())
@@ -118,30 +118,21 @@ def select_index(
 ) -> SavedIndex | None:
     """Return an index filtered to `platforms`, if given; None if fewer than two images match."""
     document = env.blobs.read(index.descriptor.digest)
-    if not platforms:
+    if not platforms and not any(entry.original for entry in index.entries):
         return SavedIndex(index.descriptor, document, index.blobs)
-    matches = match_entries(index, platforms)
-    if len(matches) < 2:
+    image_ids = (
+        [entry.image for entry in match_entries(index, platforms)] if platforms else index.images
+    )
+    if len(image_ids) < 2:
         return None
-    image_digests = {entry.descriptor.digest for entry in matches}
-    entries = [
-        entry
-        for entry in index.entries
-        if entry.descriptor.digest in image_digests
-        or attested_digest(entry.descriptor) in image_digests
-    ]
-    document = filter_index(document, {entry.descriptor.digest for entry in entries})
+    entries = select_entries(index, image_ids)
+    if index.is_partial or entries != index.entries:
+        document = replace_entries(document, [entry.descriptor for entry in entries])
     blobs = [digest for entry in entries for digest in entry.blobs]
     return SavedIndex(create_descriptor(document, index.descriptor.mediaType), document, blobs)
 
 
-def _with_index_blobs(image: ImageRecord, index: IndexRecord) -> ImageRecord:
-    """Return an image with the manifest and the layer blobs that an index lists for it."""
-    entry = next(entry for entry in index.entries if entry.image == image.id)
-    return replace(image, manifest_digest=entry.descriptor.digest, layer_digests=entry.layers)
-
-
-def _list_repository_tags(env: ImagesEnv, ref: str) -> list[tuple[Reference, str]]:
+def _list_repository_tags(env: ImagesEnv, ref: str) -> list[Reference]:
     """Return the tags of a repository for a reference without a tag."""
     hex_id = ref.removeprefix("sha256:")
     if is_canonical(f"sha256:{hex_id}") or ref.startswith("sha256:"):
@@ -149,13 +140,8 @@ def _list_repository_tags(env: ImagesEnv, ref: str) -> list[tuple[Reference, str
     repository = parse_normalized(ref)
     if repository.tag or repository.digest:
         return []
-    names = [
-        (parse_normalized(name), image_id)
-        for name, image_id in sorted(env.store.by_reference().items())
-    ]
-    return [
-        (name, image_id) for name, image_id in names if name.name == repository.name and name.tag
-    ]
+    names = map(parse_normalized, sorted(env.store.by_reference()))
+    return [name for name in names if name.name == repository.name and name.tag]
 
 
 async def _write_and_publish_events(

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+
+from msgspec.structs import replace
 
 from api.errors import NotFound
+from engine.core.images.index_document import attested_digest
 from engine.core.images.platform import best_match, format_platform, matches_platform
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from registry.core.digest import is_canonical
-from registry.core.manifest import OciPlatform
+from registry.core.manifest import Descriptor, OciPlatform
 
 
 def choose_image(env: ImagesEnv, ref: str, *platforms: OciPlatform) -> ImageRecord:
@@ -42,6 +45,46 @@ def match_entries(index: IndexRecord, platforms: Sequence[OciPlatform]) -> list[
         entries_by_digest[digest]
         for digest in dict.fromkeys(descriptor.digest for descriptor in matches if descriptor)
     ]
+
+
+def choose_default_image(env: ImagesEnv, entries: Sequence[IndexEntry]) -> str:
+    """Return the id of the image for this host's platform, or else of the first image."""
+    images = [entry for entry in entries if entry.image]
+    native = best_match([entry.descriptor for entry in images], env.platform)
+    return next((entry for entry in images if entry.descriptor is native), images[0]).image
+
+
+def select_entries(index: IndexRecord, image_ids: Collection[str]) -> list[IndexEntry]:
+    """Return the entries for a new index of some images, with the attestations that still apply."""
+    digests = {entry.descriptor.digest for entry in index.entries if entry.image in image_ids}
+    return [
+        replace(entry, original=None)
+        for entry in index.entries
+        if digests & {entry.descriptor.digest, attested_digest(entry.descriptor)}
+    ]
+
+
+def with_index_blobs(image: ImageRecord, index: IndexRecord | None) -> ImageRecord:
+    """Return an image with the manifest and the layer blobs that an index lists for it."""
+    entry = index.find_entry(image.id) if index else None
+    if entry is None:
+        return image
+    return replace(image, manifest_digest=entry.descriptor.digest, layer_digests=entry.layers)
+
+
+def resolve_index(env: ImagesEnv, ref: str) -> IndexRecord | None:
+    """Return the index of a name; for an id, that of the image's names. Errors: NoSuchImage."""
+    image, index = env.store.resolve(ref), env.store.find_index(ref)
+    if index is None and is_id_or_digest(image, ref):
+        return env.store.catalog.find_image_index(image.id)
+    return index
+
+
+def describe_manifest(image: ImageRecord, index: IndexRecord | None) -> Descriptor | None:
+    """Return the descriptor of an image's manifest with its platform, as an index lists it."""
+    entry = index.find_entry(image.id) if index else None
+    descriptor = entry.listed if entry else image.descriptor
+    return descriptor and replace(descriptor, platform=descriptor.platform or image.platform)
 
 
 def is_id_or_digest(image: ImageRecord, ref: str) -> bool:

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from engine.images.catalog import ImageCatalog
-from engine.images.indexes import IndexTable
+from engine.images.indexes import IndexTable, decode_index_record, encode_index_record
 from engine.images.lookup import find_index, resolve_image_id
 from engine.images.owners import OwnerTable
 from engine.images.record import CompressedBlobInfo, ImageRecord, IndexRecord, LayerRecord
@@ -84,7 +84,7 @@ class ImageStore:
         """Load the indexes; drop those whose reference or images an older release has changed."""
         stale = []
         for name, document in (await self._records.load("index")).items():
-            index = msgspec.json.decode(document, type=IndexRecord)
+            index = decode_index_record(document)
             if self.catalog.references.get(name) == index.image and self.catalog.images.keys() >= {
                 *index.images
             }:
@@ -116,6 +116,25 @@ class ImageStore:
         for name in references:
             self.indexes.put(name, None)
         self.view_cache.clear()
+
+    async def replace_indexes(self, indexes: Mapping[str, IndexRecord]) -> None:
+        """Point references to indexes whose images and blobs are already durable."""
+        changes = []
+        for name, index in indexes.items():
+            changes.append(RecordChange("reference", name, index.image.encode()))
+            changes.append(RecordChange("index", name, encode_index_record(index)))
+        await self._records.apply(changes)
+        for name, index in indexes.items():
+            self.catalog.set_reference(name, index.image)
+            self.indexes.put(name, index)
+        self.view_cache.clear()
+
+    async def upgrade_records(self, images: Sequence[ImageRecord]) -> None:
+        """Replace image records at startup. They stay in memory even if the write fails."""
+        self.catalog.images.update({image.id: image for image in images})
+        await self._records.apply(
+            [RecordChange("image", image.id, msgspec.json.encode(image)) for image in images]
+        )
 
     def resolve(self, ref: str) -> ImageRecord:
         """Return the image of a reference, id or unique id prefix.
@@ -217,7 +236,7 @@ class ImageStore:
         ]
         changes.append(RecordChange("image", image.id, msgspec.json.encode(image)))
         changes += [RecordChange("reference", name, image.id.encode()) for name in references]
-        document = None if index is None else msgspec.json.encode(index)
+        document = None if index is None else encode_index_record(index)
         index_names = [name for name in references if index or self.indexes.get(name)]
         changes += [RecordChange("index", name, document) for name in index_names]
         owner_changes = [] if owners is None else self._plan_owners(image, index, owners)

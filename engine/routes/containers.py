@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Annotated
 
 import msgspec
+from msgspec import UNSET
 from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
@@ -17,6 +18,7 @@ from api.http.routing import Router
 from api.labels import LabelScope, check_labels
 from api.types.containers import (
     ContainerCreateRequest,
+    ContainerStorage,
     ContainerSummary,
     ContainerWaitResponse,
 )
@@ -48,6 +50,8 @@ router = Router()
 _WAIT_CONDITION_SINCE = (1, 30)
 _SIGNAL_SINCE = (1, 42)
 _ANNOTATIONS_IN_LIST_SINCE = (1, 46)
+_IMAGE_MANIFEST_SINCE = (1, 48)
+_STORAGE_SINCE = (1, 52)
 _HEALTH_IN_LIST_SINCE = (1, 52)
 _LEGACY_CONFIG_REMOVED_IN = (1, 52)
 # A body up to this length counts as empty: "null" or "{}" with some whitespace.
@@ -66,6 +70,7 @@ async def list_all(request: Request, query: Query, env: Containers) -> Response:
         size=query.boolean("size"),
         filters=query.filters(),
         health=version >= _HEALTH_IN_LIST_SINCE,
+        manifests=version >= _IMAGE_MANIFEST_SINCE,
         stacks=get_stacks(request, "list", "container"),
     )
     if version < _ANNOTATIONS_IN_LIST_SINCE:
@@ -115,6 +120,10 @@ async def inspect_container(ref: str, request: Request, query: Query, env: Conta
     if guard := get_guard(request):
         response = guard.redact(response)
     version = effective_version(get_api_version(request), request.headers.get("user-agent", ""))
+    if version < _IMAGE_MANIFEST_SINCE:
+        response = replace(response, ImageManifestDescriptor=UNSET)
+    if version >= _STORAGE_SINCE:
+        response = replace(response, Storage=ContainerStorage())
     if version < _LEGACY_CONFIG_REMOVED_IN:
         response = with_legacy_config(env, response)
     return JsonResponse(

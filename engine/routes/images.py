@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from functools import partial
 
 import msgspec
@@ -30,7 +30,7 @@ from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.platform import normalize_platform, parse_platform
 from engine.images.env import ImagesEnv
 from engine.images.history import list_history
-from engine.images.import_ import ImportSpec, check_source, import_image
+from engine.images.import_ import ImportSpec, import_image
 from engine.images.inspect import inspect
 from engine.images.list import CONTAINER_COUNT_SINCE, get_cached_image_list, list_images
 from engine.images.load import load
@@ -45,8 +45,13 @@ from engine.images.tag import tag
 from engine.routes.envs import Containers, Images
 from engine.routes.progress import ProgressFeed, stream_progress
 from engine.trust.enforcer import TrustEnforcer
+from process.lazy_imports import lazy_imports
+from process.lazy_imports import load as load_module
 from registry.core.manifest import OciPlatform
 from registry.credentials import parse_credentials
+
+with lazy_imports():
+    from engine.images import attestations, import_url
 
 router = Router()
 
@@ -91,10 +96,15 @@ async def create_image(
         name, tag_, platform = map(query.text, ("fromImage", "tag", "platform"))
         lines = stream_pull(env, name, tag_, platform, auth, containers.trust)
         return StreamResponse(await while_connected(request, lines))
-    check_source(query.text("fromSrc"))
-    return StreamResponse(
-        await stream_import(env, request.stream(), _parse_import_spec(env, query))
-    )
+    source, spec = query.text("fromSrc"), _parse_import_spec(env, query)
+    if source == "-":
+        return StreamResponse(await stream_import(env, request.stream(), spec))
+
+    async def download(feed: ProgressFeed) -> None:
+        await load_module(import_url)
+        feed.report_message((await import_url.import_url(env, source, spec, feed)).id)
+
+    return StreamResponse(await while_connected(request, stream_progress(env.clock, download)))
 
 
 async def stream_pull(
@@ -108,7 +118,7 @@ async def stream_pull(
     """Pull an image; return its progress lines, and the verdict of a trust policy."""
 
     async def fetch(feed: ProgressFeed) -> None:
-        images = await pull(env, name, tag, platform, auth, feed)
+        images = await pull(env, name, tag, platform, auth, feed, with_attestations=True)
         if trust is not None:
             reference = str(parse_pull_reference(name, tag))
             for verdict in await trust.verify_pulled(reference, images, auth):
@@ -143,9 +153,9 @@ def _parse_import_spec(env: Images, query: Query) -> ImportSpec:
 async def load_images(request: Request, env: Images, query: Query) -> Response:
     """Load the images of an archive."""
     quiet = query.boolean("quiet", default=True)
-    platform = next(iter(_parse_archive_platforms(request, query)), None)
+    platforms = _parse_archive_platforms(request, query)
     try:
-        return StreamResponse(await stream_load(env, request.stream(), platform, quiet=quiet))
+        return StreamResponse(await stream_load(env, request.stream(), platforms, quiet=quiet))
     except PermissionDenied:
         raise
     except SkepError as error:
@@ -154,12 +164,12 @@ async def load_images(request: Request, env: Images, query: Query) -> Response:
 
 
 async def stream_load(
-    env: ImagesEnv, chunks: AsyncIterator[bytes], platform: OciPlatform | None, *, quiet: bool
+    env: ImagesEnv, chunks: AsyncIterator[bytes], platforms: Sequence[OciPlatform], *, quiet: bool
 ) -> AsyncIterator[bytes]:
     """Load an archive; return a stream of progress (unless quiet) and the loaded images' names."""
 
     async def run(feed: ProgressFeed) -> None:
-        async for loaded in load(env, chunks, platform, NO_PROGRESS if quiet else feed):
+        async for loaded in load(env, chunks, platforms, NO_PROGRESS if quiet else feed):
             suffixes = [f": {parse_normalized(name).familiar}" for name in loaded.references]
             for suffix in suffixes or [f" ID: {loaded.image.id}"]:
                 feed.report_output(f"Loaded image{suffix}\n")
@@ -214,6 +224,21 @@ async def get_history(name: str, request: Request, env: Images, query: Query) ->
     """Show an image's history."""
     query = query.without_newer_than(get_api_version(request), {"platform": (1, 48)})
     return JsonResponse(list_history(env, name, _parse_first_platform(query)))
+
+
+@router.get("/images/{name:path}/attestations")
+async def get_attestations(name: str, env: Images, query: Query) -> JsonResponse:
+    """List the in-toto statements of an image."""
+    if len(_parse_platforms(query)) > 1:
+        raise InvalidArgument("only one platform can be requested")
+    statements = await attestations.list_attestations(
+        env,
+        name,
+        _parse_first_platform(query),
+        query.texts("type"),
+        with_statements=query.boolean("statement"),
+    )
+    return JsonResponse(statements)
 
 
 @router.post("/images/{name:path}/tag")

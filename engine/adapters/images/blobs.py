@@ -79,6 +79,12 @@ class FileBlobStore:
         except FileNotFoundError as error:
             raise NotFound(f"blob {digest} not found") from error
 
+    def tail(self, digest: str, count: int) -> bytes:
+        """Return a blob's last bytes. Errors: NotFound."""
+        offset = max(0, self.size(digest) - count)
+        with self.path(digest).open("rb", 0) as file:
+            return os.pread(file.fileno(), count, offset)
+
     async def chunks(self, digest: str) -> AsyncIterator[bytes]:
         """Yield a blob's content in chunks of 1 MiB."""
         try:

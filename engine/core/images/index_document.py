@@ -5,18 +5,21 @@ Source:  OCI image spec 1.1, image-index.md; "Image attestation storage" of Buil
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 from msgspec.structs import replace
 
 from registry.core.digest import digest_of
-from registry.core.manifest import OCI_INDEX, Descriptor, ImageIndex, OciPlatform
+from registry.core.manifest import OCI_INDEX, Descriptor, ImageIndex, OciPlatform, parse_manifest
 
 # Annotation keys that link an attestation manifest to its image.
 REFERENCE_TYPE = "vnd.docker.reference.type"
 REFERENCE_DIGEST = "vnd.docker.reference.digest"
 ATTESTATION = "attestation-manifest"
+
+MAX_ATTESTATION_BYTES = 64 << 20
+"""The limit for the attestations of one image, which are read into memory."""
 
 
 def encode_index(entries: Sequence[Descriptor], annotations: Mapping[str, str]) -> bytes:
@@ -30,11 +33,9 @@ def encode_index(entries: Sequence[Descriptor], annotations: Mapping[str, str]) 
     return msgspec.json.encode(index)
 
 
-def filter_index(document: bytes, digests: Collection[str]) -> bytes:
-    """Return an index document with only the entries that have these digests."""
-    index = msgspec.json.decode(document)
-    entries = [entry for entry in index["manifests"] if entry["digest"] in digests]
-    return msgspec.json.encode({**index, "manifests": entries})
+def replace_entries(document: bytes, entries: Sequence[Descriptor]) -> bytes:
+    """Return an index document with other entries."""
+    return msgspec.json.encode(replace(parse_manifest(document), manifests=list(entries)))
 
 
 def create_descriptor(document: bytes, media_type: str) -> Descriptor:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from api.access.repositories import lists_repository
-from api.access.rights import Rights
+from api.access.rights import MissingEntitlement, Rights
 from api.access.scopes import ScopeIndex
 from api.errors import PermissionDenied
 from api.references import DEFAULT_DOMAIN, Reference
@@ -65,7 +65,7 @@ class ImageAccess:
         scope = self._find_scope(reference)
         if scope is not None:
             self.rights.require("create", "image", scope.stacks[0])
-        elif not self._may_write_any_name(self.rights):
+        elif not self._is_entitled(self.rights, Entitlement.ALL_IMAGES):
             raise PermissionDenied(
                 f"{self.rights.user} lacks the entitlement '{Entitlement.ALL_IMAGES}', which "
                 f"the image name {reference.familiar_name} needs: begin the name with a stack of "
@@ -76,6 +76,14 @@ class ImageAccess:
         """Refuse a local registry, unless it is configured. Errors: PermissionDenied."""
         if domain not in insecure_registries:
             await check_registry(domain, self.rights, self._list_scopes())
+
+    def check_download(self) -> None:
+        """Refuse to send the daemon to a URL of the user's choice. Errors: PermissionDenied."""
+        assert self.rights is not None
+        if not self._is_entitled(self.rights, Entitlement.DAEMON_REQUESTS):
+            raise MissingEntitlement(
+                self.rights.user, Entitlement.DAEMON_REQUESTS, "an import from a URL"
+            )
 
     @cached_property
     def _scope_namespaces(self) -> frozenset[str]:
@@ -93,6 +101,6 @@ class ImageAccess:
                 return self.scopes.by_stack[stack]
         return next((s for s in self._list_scopes() if lists_repository(s, reference)), None)
 
-    def _may_write_any_name(self, rights: Rights) -> bool:
+    def _is_entitled(self, rights: Rights, entitlement: Entitlement) -> bool:
         stacks = [""] if self.scope_names is None else [s.stacks[0] for s in self._list_scopes()]
-        return any(rights.is_entitled(Entitlement.ALL_IMAGES, stack) for stack in stacks)
+        return any(rights.is_entitled(entitlement, stack) for stack in stacks)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -109,6 +109,14 @@ class ScopedImageStore(ImageStore):
         stored_names = self._get_projection().stored_names
         names = (stored_names.get(name, "") for name in references)
         await self._store.untag([name for name in names if self._is_own(name)])
+
+    async def replace_indexes(self, indexes: Mapping[str, IndexRecord]) -> None:
+        """Change names of the user's namespaces; all others are ignored."""
+        stored_names = self._get_projection().stored_names
+        stored = {stored_names.get(name, ""): index for name, index in indexes.items()}
+        await self._store.replace_indexes(
+            {name: index for name, index in stored.items() if self._is_own(name)}
+        )
 
     async def drop(self, image_id: str, chain_ids: Sequence[str]) -> None:
         """Remove an image from the user's namespaces, and delete it if nobody else has it."""

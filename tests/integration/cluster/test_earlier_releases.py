@@ -70,6 +70,11 @@ def check_objects(first: UpgradableHost, except_service: str = "") -> None:
     wait_until(lambda: first.inspect("running")["State"]["Running"], "the restart at boot", 60)
     assert "kept\n" == docker("exec", "running", "cat", "/rows/file").stdout
     docker("run", "--rm", "committed:1", "ls", "/own")
+    assert all(
+        row["Descriptor"] and row["Manifests"] for row in first.get("/images/json?manifests=1")
+    )
+    [by_digest] = first.get("/images/committed:1/json")["RepoDigests"]
+    docker("run", "--rm", "--pull=never", by_digest, "ls", "/own")
     for service, count in (("web", 2), ("everywhere", 1)):
         wait_for_tasks(first, service, count)
     files = read_in_task(first, "web", "/run/secrets/password", "/settings")

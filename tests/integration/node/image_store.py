@@ -54,7 +54,7 @@ class ImageStoreHarness:
 
     async def load(self, archive: bytes, step: int = 65536) -> list[dict[str, Any]]:
         """Load an archive as the route does; return the lines."""
-        lines = await stream_load(self.env, stream_chunks(archive, step), None, quiet=True)
+        lines = await stream_load(self.env, stream_chunks(archive, step), (), quiet=True)
         return decode_lines(b"".join([line async for line in lines]))
 
     def actions(self) -> list[str]:

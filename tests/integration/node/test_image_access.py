@@ -27,6 +27,7 @@ from engine.images.access.views import (
 from engine.images.distribution import inspect_distribution
 from engine.images.env import ContainerImageRef, ImagesEnv
 from engine.images.import_ import ImportSpec, import_image
+from engine.images.import_url import import_url
 from engine.images.layer_sizes import sum_layer_sizes
 from engine.images.list import list_images
 from engine.images.load import load
@@ -39,6 +40,7 @@ from engine.images.save import save
 from engine.images.search import search
 from engine.images.store import ImageStore
 from engine.images.tag import tag
+from registry.core.manifest import OciPlatform
 from tests.fakes.access import build_rights
 from tests.integration.node.image_store import EMPTY_STORE, ImageStoreHarness, stream_chunks
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
@@ -399,3 +401,51 @@ async def test_local_registry_must_be_listed(node: Node, registry: RegistryServe
 
         assert proxy.requests == b""
     assert await pull(node.view("ci"), f"{registry.host}/local:1", "", "", LOGIN)
+
+
+async def test_local_digest_is_private_and_does_not_open_a_repository(node: Node) -> None:
+    ann, bob = node.view("ann"), node.view("bob")
+    image_id = await load_image(ann, PRIVATE, "redis:1")
+    [name] = list_images(ann, {}, version=(1, 52))[0].RepoDigests
+
+    assert ann.store.resolve_id(name) == image_id
+    assert bob.store.list_reusable("docker.io/library/redis") == []
+    for ref in (name, name.partition("@")[2]):
+        with pytest.raises(NotFound):
+            bob.store.resolve(ref)
+
+
+async def test_scope_removes_a_platform_only_for_itself(
+    node: Node, registry: RegistryServer
+) -> None:
+    node.set_policy(registry.host)
+    images = {
+        arch: registry.push("rm", arch, [PUBLIC], architecture=arch) for arch in ("amd64", "arm64")
+    }
+    registry.push_index("rm", "1", images)
+    name = f"{registry.host}/rm:1"
+    for user in ("ann", "bob"):
+        for architecture in images:
+            await pull(node.view(user), name, "", architecture, LOGIN)
+
+    await remove(node.view("bob", "delete"), name, platforms=[OciPlatform(architecture="amd64")])
+
+    assert [image.architecture for image in node.view("bob").store.all()] == ["arm64"]
+    assert len(node.view("ann").store.find_index(name).images) == 2
+
+
+async def test_import_from_a_url_needs_daemon_requests(
+    node: Node, registry: RegistryServer
+) -> None:
+    digest = registry.push_blob("rootfs", PUBLIC)
+    async with run_faulty_proxy(registry.host) as proxy:
+        node.set_policy(proxy.host)
+        url = f"http://ann:secret@{proxy.host}/v2/rootfs/blobs/{digest}"
+        for user in ("bob", "ops"):
+            with pytest.raises(PermissionDenied, match="daemon-requests"):
+                await import_url(node.view(user), url, ImportSpec())
+        assert proxy.requests == b""
+
+        await import_url(node.view("ci"), url, ImportSpec("shop"))
+
+    assert (list_tags(node.view("bob")), list_tags(node.view("ann"))) == (["shop:latest"], [])

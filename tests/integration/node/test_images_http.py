@@ -69,9 +69,8 @@ async def test_refused_upload_leaves_nothing(client: Client, images: ImageStoreH
     load = await client.request("POST", "/images/load", b"rubbish" * 100)
     imported = await client.request("POST", "/images/create?fromSrc=-&repo=a", b"rubbish" * 100)
     change = await client.request("POST", "/images/create?fromSrc=-&changes=RUN%20x", b"")
-    url = await client.request("POST", "/images/create?fromSrc=http://x/y.tar")
 
-    assert (load.status, imported.status, change.status, url.status) == (200, 400, 400, 501)
+    assert (load.status, imported.status, change.status) == (200, 400, 400)
     assert [sorted(line) for line in decode_lines(load.body)] == [["error", "errorDetail"]]
     assert change.json() == {"message": "RUN is not a valid change command"}
     assert images.on_disk() == EMPTY_STORE

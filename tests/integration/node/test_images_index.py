@@ -124,8 +124,6 @@ async def test_index_content_is_kept_while_the_index_is_tagged(images: ImageStor
     report = await prune(images.env, {})
     with pytest.raises(Conflict, match=r"multi-platform image y:1: remove that reference"):
         await remove(images.env, image_ids(images)[1], force=True)
-    with pytest.raises(Conflict, match="removed as a whole"):
-        await remove(images.env, "y:1", platforms=[ARM64])
     await restore(images.env)
 
     assert report.ImagesDeleted is None

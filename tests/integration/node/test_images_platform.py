@@ -112,10 +112,10 @@ async def test_load_with_another_platform_is_refused_and_leaves_nothing(
     empty = images.on_disk()
 
     with pytest.raises(NotFound, match="does not match the specified platform"):
-        await stream_load(images.env, stream_chunks(busybox_archive()), ARM64, quiet=True)
+        await stream_load(images.env, stream_chunks(busybox_archive()), [ARM64], quiet=True)
     assert empty == images.on_disk()
 
-    accepted = await stream_load(images.env, stream_chunks(busybox_archive()), AMD64, quiet=True)
+    accepted = await stream_load(images.env, stream_chunks(busybox_archive()), [AMD64], quiet=True)
     lines = decode_lines(b"".join([line async for line in accepted]))
     assert "Loaded image: busybox:latest\n" == lines[-1]["stream"]
 

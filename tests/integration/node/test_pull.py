@@ -25,6 +25,7 @@ from engine.events.bus import EventBus
 from engine.images.distribution import inspect_distribution
 from engine.images.env import ImagesEnv
 from engine.images.pull import pull
+from engine.images.select_platform import choose_image
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers, get_upload_limit
 from engine.routes.images import stream_pull
@@ -141,7 +142,9 @@ async def test_manifest_list_is_pulled_by_platform(
     await run_pull(env, name, index, "linux/arm64")
 
     assert images["amd64"].config == native_id
-    assert images["arm64"].config == env.store.resolve(f"{name}@{index}").id
+    assert env.store.resolve_id(f"{name}@{index}") == native_id
+    arm64 = OciPlatform(os="linux", architecture="arm64")
+    assert choose_image(env, f"{name}@{index}", arm64).id == images["arm64"].config
     refused = await run_pull(env, name, "latest", "linux/s390x")
     assert (
         "no matching manifest for linux/s390x in the manifest list entries"

@@ -11,6 +11,7 @@ import pytest
 
 from api.errors import Internal
 from api.types.registry import AuthConfig
+from engine.images.inspect import inspect
 from engine.images.pull import pull
 from engine.images.remove import remove
 from engine.images.store import ImageStore
@@ -221,3 +222,13 @@ async def test_unreadable_policy_refuses_every_image(node):
     await node.trust.set_swarm_policy(b'{"Rules": [{"Repositories": ["*"], "Mode": "future"}]}')
     with pytest.raises(Internal, match="cannot read the swarm's trust policy"):
         await node.check("app:signed")
+
+
+async def test_local_digest_does_not_earn_the_rule_of_its_repository(node):
+    rules = policy({f"{node.host}/*": "allow", "*": "refuse release"}, [node.signer])
+    await node.trust.set_swarm_policy(msgspec.json.encode(rules))
+    await node.load("app:unsigned", SIGNED)
+    digest = inspect(node.env, f"{node.host}/app:unsigned", version=(1, 56)).Descriptor.digest
+    for name in ("app:unsigned", f"app@{digest}", digest):
+        with pytest.raises(UntrustedImage):
+            await node.check(name)
