@@ -13,16 +13,14 @@ from typing import Any, get_args
 import pytest
 
 from api.access.control import ALLOW_ALL
-from api.access.operation import Action, Operation, Resource, Server, Transfer
-from api.access.table import DOCKER_OPERATIONS, OPERATIONS, find_operation
+from api.access.operation import Action, Resource, Server, Transfer
+from api.access.table import OPERATIONS, find_operation
 from api.http.app import Api
 from api.http.routing import AnyRouter
 from engine.builder.buildkit import client as session_client
 from engine.builder.buildkit import session_auth, session_content_store
 from engine.builder.buildkit.server import BuildKitServer
-from engine.routes import unsupported
 from manager.standalone.api import DockerApiApp
-from tests.api.served import serve
 from tests.fakes.builder import FakeBuilder
 
 ROOT = Path(__file__).parents[2]
@@ -33,7 +31,6 @@ MANAGERS = (
     | Server.LEADER_IF_REACHABLE
     | Server.HEALTH_PORT
 )
-UNIMPLEMENTED = {"ImageAttestations"}
 
 
 def shape(path: str) -> str:
@@ -139,20 +136,3 @@ def test_leader_serves_no_streams() -> None:
     rows = [row for row in OPERATIONS if row.server & (Server.LEADER | Server.LEADER_IF_REACHABLE)]
 
     assert [row.name for row in rows if row.transfer is not Transfer.BUFFERED] == []
-
-
-@pytest.mark.parametrize(
-    "row", [row for row in DOCKER_OPERATIONS if row.name in UNIMPLEMENTED], ids=lambda row: row.name
-)
-async def test_unimplemented_operation_returns_501_with_advice(
-    row: Operation, tmp_path: Path
-) -> None:
-    """A 404 would suggest a wrong URL."""
-    app = Api()
-    app.include_router(unsupported.router)
-
-    async with serve(app, tmp_path / "api.sock") as client:
-        reply = await client.request(row.method, row.path.replace("{name:path}", "a/b:1"))
-
-    assert reply.status == 501
-    assert reply.json()["message"].startswith("this engine ")

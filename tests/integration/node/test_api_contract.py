@@ -17,7 +17,6 @@ import yaml
 
 from api.access.table import DOCKER_OPERATIONS
 from tests.api.swagger import SwaggerSpec
-from tests.api.test_operations import UNIMPLEMENTED
 from tests.integration.node.daemon_health import UnixConnection
 from tests.integration.node.node import Node
 
@@ -26,7 +25,6 @@ SWAGGER = Path(os.environ.get("SKEP_SWAGGER", _DEFAULT_SWAGGER))
 IMPLEMENTED = [
     {"operation": row.name, "method": row.method, "path": row.path.replace(":path}", "}")}
     for row in DOCKER_OPERATIONS
-    if row.name not in UNIMPLEMENTED
 ]
 _CONTAINER = {
     "Image": "busybox",
