@@ -53,6 +53,7 @@ async def finish_rotation(env: ContainersEnv, record: ContainerRecord) -> None:
     """Clean up after a rotation that the container's exit interrupted. Errors: Internal."""
     rotation = parse_rotation(record.host_config.LogConfig)
     if rotation is not None and record.log_path:
+        await _wait_for_json_copy(env, record)
         await env.log_rotator.finish(Path(record.log_path), rotation.max_files)
 
 
@@ -108,9 +109,15 @@ async def _prune(env: ContainersEnv, record: ContainerRecord, rotation: Rotation
     rotator, path = env.log_rotator, Path(record.log_path)
     # The monitor writes to the renamed file until it has opened the new one.
     if not await rotator.is_reopen_pending(path):
-        if env.live.json_logs is not None:
-            await env.live.json_logs.catch_up(record.id)
+        await _wait_for_json_copy(env, record)
         await rotator.prune(path, rotation.max_files - 1, compress=rotation.compress)
+
+
+async def _wait_for_json_copy(env: ContainersEnv, record: ContainerRecord) -> None:
+    """Let the JSON log receive the rotated files, before any of them is deleted."""
+    if env.live.json_logs is not None:
+        env.live.json_logs.update(record)
+        await env.live.json_logs.catch_up(record.id)
 
 
 async def _resume_interrupted_rotation(

@@ -94,7 +94,6 @@ class _JsonLogWriter:
 
     async def catch_up(self) -> None:
         """Wait until the checkpoint is in the current file of the CRI log."""
-        self.wake()
         try:
             async with asyncio.timeout(_CATCH_UP_TIMEOUT_S):
                 with suppress(OSError):

@@ -26,7 +26,6 @@ _ESCAPES = {
     **{byte: rb"\u%04x" % byte for byte in (*range(0x20), *b"<>&") if byte != ord("\n")},
     ord('"'): rb"\"",
     ord("\r"): rb"\r",
-    ord("\t"): rb"\t",
 }
 _PLAIN_BYTES = bytes(byte for byte in range(0x100) if byte not in _ESCAPES)
 

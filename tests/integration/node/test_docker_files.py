@@ -136,7 +136,7 @@ def test_restarts_and_kills_neither_lose_nor_repeat_lines(node):
     assert lines == [f"{number}\n" for number in range(1, len(lines) + 1)]
 
 
-def test_rotation_keeps_lines_written_while_daemon_was_down(node, tmp_path):
+def test_backlog_of_a_killed_daemon_is_copied_within_max_size(node, tmp_path):
     script = "until test -e /t/go; do usleep 10000; done; seq 9000; touch /t/done; sleep 600"
     path = node.run_detached(script, "-v", f"{tmp_path}:/t", "--log-opt=max-size=100k")
     node.kill()
@@ -148,6 +148,21 @@ def test_rotation_keeps_lines_written_while_daemon_was_down(node, tmp_path):
     wait_for_text(path, '"9000\\n"')
     assert [*path.parent.glob("*log*")] == [path]
     assert path.stat().st_size < 101_000
+
+
+def test_exit_during_interrupted_rotation_loses_no_line(node, tmp_path):
+    script = "until test -e /t/go; do usleep 10000; done; echo last"
+    path = node.run_detached(script, "-v", f"{tmp_path}:/t", "--log-opt=max-size=1m")
+    [cri_log] = node.root.glob(f"data/containers/{path.parent.name}/*.log")
+    node.kill()
+    (tmp_path / "go").touch()
+    wait_for_text(cri_log, "last")
+    cri_log.rename(f"{cri_log}.1")
+    cri_log.touch()
+
+    node.start()
+
+    wait_for_text(path, "last")
 
 
 def test_service_mounts_dockers_paths_without_warning(node):

@@ -39,7 +39,7 @@ def test_line_has_dockers_escapes_and_order_and_utc():
     encoder.set_attributes({"tag": "t", "a": "b"})
 
     assert encoder.feed(b"2026-01-02T01:04:05.123456789+02:00 stderr F <\x1b\t\r\n") == (
-        rb'{"log":"\u003c\u001b\t\r\n","stream":"stderr","attrs":{"a":"b","tag":"t"},'
+        rb'{"log":"\u003c\u001b\u0009\r\n","stream":"stderr","attrs":{"a":"b","tag":"t"},'
         b'"time":"2026-01-01T23:04:05.123456789Z"}\n'
     )
 
