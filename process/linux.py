@@ -13,6 +13,15 @@ TYPE_CHECKING = False  # importing typing costs milliseconds
 if TYPE_CHECKING:
     StrPath = str | os.PathLike[str]
 
+# `skep daemon --rootless` sets this variable, so that worker processes know the mode as well.
+ROOTLESS_VARIABLE = "_SKEP_ROOTLESS"
+WITH_CGROUPS, WITHOUT_CGROUPS = "cgroups", "no-cgroups"
+IS_ROOTLESS = ROOTLESS_VARIABLE in os.environ
+HAS_CGROUPS = os.environ.get(ROOTLESS_VARIABLE) != WITHOUT_CGROUPS
+# A user namespace may not write `trusted.*` attributes. `userxattr` turns off metacopy and
+# redirect_dir, and some kernels reject it if those options are given too.
+ROOTLESS_OVERLAY_OPTIONS = ",userxattr,index=off"
+
 CLONE_FS = 0x200
 CLONE_NEWNS = 0x20000
 CLONE_NEWUSER = 0x10000000

@@ -45,7 +45,7 @@ _SKEP_PACKAGES = (
 def run(parsed: argparse.Namespace) -> int:
     """Print the missing requirements; return 0 if only optional ones are missing."""
     del parsed
-    missing_programs = find_missing(PROGRAMS, _detect_programs())
+    missing_programs = find_missing(PROGRAMS, detect_programs())
     missing_features = find_missing(KERNEL_FEATURES, _detect_kernel_features())
     conflicts = find_shadowed_packages(Path(__file__).parents[2]) + find_legacy_distribution()
     for requirement in (*missing_programs, *missing_features):
@@ -109,7 +109,8 @@ def _format_missing(requirement: HostRequirement) -> str:
     return f"{kind:<10} {' or '.join(requirement.any_of)}: {requirement.purpose}"
 
 
-def _detect_programs() -> set[str]:
+def detect_programs() -> set[str]:
+    """Return the names of the programs and libraries in `PROGRAMS` that are installed."""
     available = set()
     for name in (name for requirement in PROGRAMS for name in requirement.any_of):
         if ".so." in name:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import sys
 from collections.abc import Callable
 from functools import partial
@@ -34,6 +35,10 @@ def run(parsed: argparse.Namespace) -> int:
     """Run the daemon until it stops."""
     try:
         flags = flags_to_config(parsed)
+        if flags.pop("rootless", False):
+            from agent.rootless import supervisor  # noqa: PLC0415 - usually off
+
+            return supervisor.run(parsed.config_file, flags, only_validate=parsed.validate)
         config = read_config(parsed.config_file, flags)
         if parsed.validate:
             check_access(config.addresses, config.access)
@@ -46,6 +51,8 @@ def run(parsed: argparse.Namespace) -> int:
         return _run_daemon(config, reread)
     except (SkepError, ValueError) as error:
         sys.stderr.write(f"skep daemon: {error}\n")
+        if os.geteuid() != 0 and not parsed.validate and "rootless" not in parsed:
+            sys.stderr.write("Without root, run `skep daemon --rootless`.\n")
         return 1
 
 
@@ -58,9 +65,13 @@ def _run_daemon(config: DaemonConfig, reread_config: Callable[[], DaemonConfig])
 
 COMMAND = Command(
     description="Run a node: the container engine, its API, and the swarm's agent and manager "
-    "once the node has joined one. The daemon needs root. Each flag is also a key "
-    "of the configuration file.",
-    examples=("skep daemon", "skep daemon --config-file daemon.json --validate"),
+    "once the node has joined one. The daemon needs root, unless it gets --rootless. Each "
+    "other flag is also a key of the configuration file.",
+    examples=(
+        "skep daemon",
+        "skep daemon --rootless",
+        "skep daemon --config-file daemon.json --validate",
+    ),
     add_arguments=add_arguments,
     run=run,
     has_connection_flags=False,

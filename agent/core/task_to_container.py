@@ -19,7 +19,7 @@ from api.container_templates import TemplateContext, expand_container
 from api.errors import InvalidArgument, NoSuchNetwork, Unsupported
 from api.templates.limits import Budget
 from api.types.assignments import AssignedTask, Confinement
-from api.types.cluster_networks import ClusterNetwork
+from api.types.cluster_networks import ClusterNetwork, PortConfig
 from api.types.container_spec import ContainerSpec
 from api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, Mount
 from api.types.gateway import PORT_LABEL
@@ -51,6 +51,7 @@ class TaskContainer(Struct, frozen=True):
     request: ContainerCreateRequest
     owner: str = ""
     confinement: Confinement = Confinement.NONE
+    ports: tuple[PortConfig, ...] = ()
 
 
 def build_task_container(
@@ -89,7 +90,7 @@ def build_task_container(
         NetworkingConfig=_build_networking_config(task, networks),
     )
     owner = task.Owner or task.ServiceLabels.get(NAMESPACE_LABEL, "")  # older managers send none
-    return TaskContainer(task_name(task), request, owner, task.Confinement)
+    return TaskContainer(task_name(task), request, owner, task.Confinement, ports=tuple(task.Ports))
 
 
 def expand_container_spec(task: AssignedTask, node: TemplateNodeInfo) -> ContainerSpec:
@@ -153,7 +154,7 @@ def _build_host_config(task: AssignedTask, spec: ContainerSpec) -> HostConfig:
     return HostConfig(
         GroupAdd=spec.Groups or None,
         PortBindings=build_port_bindings(task) or None,
-        Mounts=[_check_mount(mount) for mount in spec.Mounts] or UNSET,
+        Mounts=[_check_mount(mount, task) for mount in spec.Mounts] or UNSET,
         ReadonlyRootfs=spec.ReadOnly,
         Isolation=spec.Isolation,
         Init=UNSET if spec.Init is None else spec.Init,
@@ -175,8 +176,8 @@ def _build_host_config(task: AssignedTask, spec: ContainerSpec) -> HostConfig:
     )
 
 
-def _check_mount(mount: Mount) -> Mount:
-    if mount.Type == "cluster":
+def _check_mount(mount: Mount, task: AssignedTask) -> Mount:
+    if mount.Type == "cluster" and not task.Volumes:
         raise Unsupported("this node has no plugin for the cluster's volumes")
     return mount
 

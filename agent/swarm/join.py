@@ -14,6 +14,7 @@ from api.errors import InvalidArgument
 from api.swarm_errors import AlreadyInSwarm, JoinTimedOut
 from api.types.nodes import NodeAvailability
 from api.types.swarm import SwarmJoinRequest
+from process import linux
 
 
 async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
@@ -72,6 +73,11 @@ async def _start_node(env: SwarmEnv, state: SavedNodeState) -> None:
 
 
 def _validate(request: SwarmJoinRequest) -> None:
+    if linux.IS_ROOTLESS:
+        raise InvalidArgument(
+            "a rootless daemon cannot join a swarm, because other nodes cannot reach it: "
+            "run `docker swarm init` for a swarm of one node"
+        )
     if not request.RemoteAddrs:
         raise InvalidArgument("at least 1 RemoteAddr is required to join")
     if request.Availability and request.Availability.lower() not in set(NodeAvailability):

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from api.errors import InvalidArgument
 from client.command import UsageError
-from client.core.endpoint import Endpoint, TlsFiles, parse_endpoint
+from client.core.endpoint import DEFAULT_SOCKET, Endpoint, TlsFiles, parse_endpoint
 from client.docker_config import (
     DEFAULT_CONTEXT,
     get_config_dir,
@@ -33,7 +33,12 @@ def resolve_endpoint(args: argparse.Namespace) -> Endpoint:
     if context != DEFAULT_CONTEXT:
         return read_context_endpoint(get_config_dir(args), context)
     address = os.environ.get("DOCKER_HOST", "") if args.host is None else args.host
-    return parse_endpoint(address, _choose_tls_files(args))
+    tls = _choose_tls_files(args)
+    if not address and tls is None and not os.access(DEFAULT_SOCKET, os.W_OK):
+        from client.connection.rootless import find_rootless_address  # noqa: PLC0415 - rare
+
+        address = find_rootless_address()
+    return parse_endpoint(address, tls)
 
 
 def choose_context(args: argparse.Namespace) -> str:

@@ -8,7 +8,7 @@ import platform
 import shutil
 import uuid
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import fields, replace
 from pathlib import Path
 
 import msgspec
@@ -18,6 +18,7 @@ from api.errors import Internal
 from engine.core.runtime.tool_version import parse_version
 from engine.ports.host import HostInfo, SupportedLimits, ToolVersion
 from engine.settings import LiveSettings
+from process import linux
 from process.atomic_files import replace_file
 from process.ttl_cache import TtlCache
 from process.version import revision
@@ -133,10 +134,17 @@ def _read_host_info(data_root: Path) -> HostInfo:
         memory_bytes=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"),
         backing_filesystem=_detect_filesystem(data_root),
         cgroup_version=2 if unified else 1,
-        limits=_detect_limits_v2() if unified else _detect_limits_v1(),
+        limits=_detect_limits(unified=unified),
+        has_cgroups=linux.HAS_CGROUPS,
         python=platform.python_version(),
         revision=revision(),
     )
+
+
+def _detect_limits(*, unified: bool) -> SupportedLimits:
+    if not linux.HAS_CGROUPS:
+        return SupportedLimits(**{field.name: False for field in fields(SupportedLimits)})
+    return _detect_limits_v2() if unified else _detect_limits_v1()
 
 
 def _detect_limits_v2() -> SupportedLimits:

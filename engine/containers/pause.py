@@ -16,6 +16,10 @@ async def pause(env: ContainersEnv, ref: str) -> None:
     async with env.live.get_or_create(record.id).lock:
         record = env.store.get(record.id)
         state = apply_event(record.state, LifecycleEvent.PAUSE, record.id)
+        if not env.kernel.features().has_cgroups:
+            from engine.rootless.core.limits import NoCgroups  # noqa: PLC0415 - usually off
+
+            raise NoCgroups("pausing a container, as `docker commit` does without --pause=false,")
         await env.runtime.pause(get_runtime(env, record.runtime), record.id)
         record = replace(record, state=state)
         await env.store.put(record)

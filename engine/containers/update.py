@@ -9,6 +9,7 @@ from api.types.containers import HostConfig
 from api.types.update import ContainerUpdateRequest
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
+from engine.containers.host_checks import check_rootless_limits
 from engine.containers.oci_spec import lookup_block_devices
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
@@ -42,6 +43,7 @@ async def update(env: ContainersEnv, ref: str, request: ContainerUpdateRequest) 
         if record.state.status in {Status.REMOVING, Status.DEAD}:
             raise CannotUpdate(record.id)
         host_config = _updated_host_config(record, request)
+        check_rootless_limits(env, host_config)
         host_config, warnings = check_limits(host_config, env.kernel.features())
         if record.state.has_process:
             await _apply_limits(env, record, host_config)

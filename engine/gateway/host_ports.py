@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.errors import SkepError
+from api.errors import Forbidden, SkepError
 from api.types.gateway import HTTP_PORT, HTTPS_PORT
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import release_port, reserve_port
@@ -31,6 +31,11 @@ class HostNamePorts:
                 continue
             try:
                 reserve_port(self._env, ("tcp", port))
+            except Forbidden:
+                self.problems.append(
+                    f"host names are not served on port {port}: a rootless daemon needs "
+                    f"`sysctl net.ipv4.ip_unprivileged_port_start={HTTP_PORT}`"
+                )
             except SkepError:
                 owner = self._describe_port_owner(port)
                 self.problems.append(f"host names are not served on port {port}: {owner} uses it")

@@ -344,7 +344,13 @@ def reserve_port(env: OverlayEnv, port: Port) -> None:
             with suppress(HostAddressUnavailable):
                 env.reservations.reserve(protocol, address, number)
                 undo.callback(env.reservations.release, protocol, address, number)
-        if protocol in PROXIED_PROTOCOLS:
+        if env.settings.current.is_rootless:
+            # The sockets are the host's, and only the proxy leads from there to the rules.
+            for address in _WILDCARD_ADDRESSES:
+                env.reservations.forward(
+                    PortMapping(protocol, address, number, "127.0.0.1", number)
+                )
+        elif protocol in PROXIED_PROTOCOLS:
             # No rule can translate connections from ::1, so the userland proxy forwards them. It
             # listens on loopback only: for other clients, such as load balancers, the port must be
             # closed while no task serves it.

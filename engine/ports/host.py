@@ -46,6 +46,7 @@ class HostInfo:
     backing_filesystem: str
     cgroup_version: int
     limits: SupportedLimits
+    has_cgroups: bool = True
     runtime: ToolVersion = field(default_factory=ToolVersion)
     monitor: ToolVersion = field(default_factory=ToolVersion)
     init: ToolVersion = field(default_factory=ToolVersion)

@@ -38,7 +38,7 @@ class BoundPorts:
         if key in self._sockets:
             raise PortInUse(protocol, host_ip, port)
         may_reuse_address = protocol != "udp" or (protocol, port) in self._closing.values()
-        self._sockets[key] = _bind_socket(
+        self._sockets[key] = self._open_socket(
             protocol, host_ip, port, may_reuse_address=may_reuse_address
         )
 
@@ -91,23 +91,29 @@ class BoundPorts:
         for key in list(self._sockets):
             self.release(*key)
 
+    def _open_socket(
+        self, protocol: str, host_ip: str, port: int, *, may_reuse_address: bool
+    ) -> socket.socket | None:
+        """Return a bound socket; None for a protocol that this kernel lacks (sctp module)."""
+        family = socket.AF_INET6 if ":" in host_ip else socket.AF_INET
+        try:
+            sock = socket.socket(family, *_SOCKET_TYPES[protocol])
+        except OSError as error:
+            if error.errno == errno.EAFNOSUPPORT and family == socket.AF_INET6:
+                raise HostAddressUnavailable(protocol, host_ip, port) from error
+            return None
+        return bind_socket(sock, protocol, host_ip, port, may_reuse_address=may_reuse_address)
 
-def _bind_socket(
-    protocol: str, host_ip: str, port: int, *, may_reuse_address: bool
-) -> socket.socket | None:
-    """Return a bound socket; None for a protocol that this kernel lacks (sctp module).
+
+def bind_socket(
+    sock: socket.socket, protocol: str, host_ip: str, port: int, *, may_reuse_address: bool
+) -> socket.socket:
+    """Bind and return a socket, or close it. Errors: PortInUse, HostAddressUnavailable.
 
     With `may_reuse_address`, a failed bind is retried with SO_REUSEADDR.
     """
-    family = socket.AF_INET6 if ":" in host_ip else socket.AF_INET
     try:
-        sock = socket.socket(family, *_SOCKET_TYPES[protocol])
-    except OSError as error:
-        if error.errno == errno.EAFNOSUPPORT and family == socket.AF_INET6:
-            raise HostAddressUnavailable(protocol, host_ip, port) from error
-        return None
-    try:
-        if family == socket.AF_INET6:
+        if sock.family == socket.AF_INET6:
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         _bind(sock, host_ip, port, may_reuse_address=may_reuse_address)
     except OSError as error:

@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from process import linux
+
 MOUNT = Path("/sys/fs/cgroup")
 # Time between the two warm-up migrations. Each keeps later migrations fast for at least 10 ms, and
 # the runtime migrates its process 10 to 25 ms after it starts.
@@ -77,6 +79,8 @@ def list_hierarchies(mount: Path = MOUNT) -> Iterator[Path]:
 
 def memory_cgroup(pid: int) -> str:
     """Return the directory of the cgroup that accounts a process's memory, "" if there is none."""
+    if not linux.HAS_CGROUPS:  # the cgroup is that of the user's whole session
+        return ""
     try:
         lines = Path(f"/proc/{pid}/cgroup").read_text().splitlines()
     except OSError:

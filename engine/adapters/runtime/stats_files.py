@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from engine.ports.stats import Counters, StatsTarget
+from process import linux
 
 _CGROUP_ROOT = Path("/sys/fs/cgroup")
 _MAX_BYTES = 1 << 20
@@ -92,6 +93,8 @@ def parse_counter_paths(proc_cgroup_text: str, container_id: str) -> dict[str, P
 
     If the process moved to a child of the container's cgroup, the container's cgroup is used.
     """
+    if not linux.HAS_CGROUPS:  # the cgroup is that of the user's whole session
+        return {}
     cgroups: dict[str, str] = {}
     for line in proc_cgroup_text.splitlines():
         _, controllers, path = line.split(":", 2)

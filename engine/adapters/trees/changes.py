@@ -17,6 +17,8 @@ from engine.adapters.trees.tarwriter import SizeLimitExceeded
 
 MODIFIED, ADDED, DELETED = 0, 1, 2
 _MAX_DEPTH = 900
+_IS_ROOTLESS = "_SKEP_ROOTLESS" in os.environ  # as in process.linux, which is slow to import
+_OPAQUE_XATTR = "user.overlay.opaque" if _IS_ROOTLESS else "trusted.overlay.opaque"
 
 
 class ChangeScanner:
@@ -154,7 +156,7 @@ def is_whiteout(info: os.stat_result) -> bool:
 def is_opaque(directory: int) -> bool:
     """Return whether an open directory is opaque: it hides the lower layers' content."""
     try:
-        return os.getxattr(directory, "trusted.overlay.opaque") == b"y"
+        return os.getxattr(directory, _OPAQUE_XATTR) == b"y"
     except OSError:
         return False
 

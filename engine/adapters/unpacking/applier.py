@@ -29,6 +29,8 @@ _WHITEOUT_OPAQUE_DIR = b".wh..wh..opq"
 _WHITEOUT_META_PREFIX = b".wh..wh."
 _OVERLAY_XATTR_PREFIXES = (b"trusted.overlay.", b"user.overlay.")
 _CAPABILITY_XATTR = b"security.capability"
+_IS_ROOTLESS = "_SKEP_ROOTLESS" in os.environ  # as in process.linux, which is slow to import
+_OPAQUE_XATTR = "user.overlay.opaque" if _IS_ROOTLESS else "trusted.overlay.opaque"
 _PARENT_MODE = 0o755
 _CREATE_FLAGS = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC
 
@@ -70,6 +72,9 @@ class LayerApplier:
             if entry.kind == tar.DIRECTORY:
                 self._map_owner(entry)
                 self._create_directory(path, entry)
+        elif _IS_ROOTLESS and entry.kind in {tar.CHAR, tar.BLOCK_DEVICE} and any(entry.device):
+            # A user namespace cannot create devices. Images have them in /dev, which is hidden.
+            self._create_parents(path)
         else:
             self.create_entry(path, entry)
 
@@ -97,10 +102,18 @@ class LayerApplier:
         """Create an entry at a cleaned path, without interpreting whiteout names."""
         self._map_owner(entry)
         try:
-            self._create(path, entry)
-        except (FileNotFoundError, NotADirectoryError):
-            self._create_parents(path)
-            self._create(path, entry)
+            try:
+                self._create(path, entry)
+            except (FileNotFoundError, NotADirectoryError):
+                self._create_parents(path)
+                self._create(path, entry)
+        except OSError as error:
+            if _IS_ROOTLESS and error.errno == errno.EINVAL and max(entry.uid, entry.gid) > 0xFFFF:
+                raise TarError(
+                    f"{_printable(path)} belongs to {entry.uid}:{entry.gid}: the rootless daemon's "
+                    "user needs that many ids in /etc/subuid and /etc/subgid"
+                ) from error
+            raise
 
     def _map_owner(self, entry: TarEntry) -> None:
         """Convert an entry's owner to host ids."""
@@ -209,7 +222,7 @@ class LayerApplier:
             self._set_opaque(path)
 
     def _set_opaque(self, directory: bytes) -> None:
-        os.setxattr(directory, b"trusted.overlay.opaque", b"y")
+        os.setxattr(directory, _OPAQUE_XATTR, b"y")
         self._opaque.add(directory)
 
     def _create_parents(self, path: bytes) -> None:

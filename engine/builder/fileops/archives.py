@@ -23,7 +23,7 @@ from engine.adapters.unpacking.source import (
 )
 from engine.builder.fileops.layer_directory import CopyConflict
 from engine.builder.fileops.select_sources import open_source
-from process.linux import mount
+from process.linux import IS_ROOTLESS, ROOTLESS_OVERLAY_OPTIONS, mount
 
 TYPE_CHECKING = False  # importing typing would slow down the worker process
 if TYPE_CHECKING:
@@ -147,6 +147,8 @@ class ArchiveUnpacker:
                 for name in _DISABLED_OVERLAY_OPTIONS
                 if os.path.exists(f"/sys/module/overlay/parameters/{name}")
             )
+            if IS_ROOTLESS:
+                options = ROOTLESS_OVERLAY_OPTIONS
             data = f"lowerdir=below,upperdir=upper,workdir=work{options}"
             mount("overlay", "root", "overlay", 0, data)
             root = "root"

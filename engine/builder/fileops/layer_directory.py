@@ -13,11 +13,12 @@ import stat
 
 from engine.builder.fileops.select_sources import DIRECTORY_FLAGS, MAX_DEPTH
 from engine.builder.fileops.xattrs import read_xattrs, set_xattr
+from process.linux import IS_ROOTLESS
 
 _NO_FD = -1
 _MAX_SYMLINKS = 40
 _NEW_DIRECTORY_MODE = 0o755
-_OPAQUE_XATTR = "trusted.overlay.opaque"
+_OPAQUE_XATTR = "user.overlay.opaque" if IS_ROOTLESS else "trusted.overlay.opaque"
 
 
 class CopyConflict(Exception):

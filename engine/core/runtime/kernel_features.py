@@ -32,6 +32,8 @@ class KernelFeatures:
     has_systemd_cgroups:  systemd manages the cgroups, so cgroup parents are slices.
     may_raise_limits:     the daemon has CAP_SYS_RESOURCE, which is needed to raise hard limits
                           and to lower oom_score_adj.
+    has_cgroups:          the daemon may create cgroups; a rootless one needs delegation.
+    max_gid:              the highest group id in the daemon's user namespace.
     online_cpus:          the CPUs that a cpuset may use.
     online_mems:          the NUMA memory nodes that a cpuset may use.
     thermal_cpus:         the CPUs that have thermal throttle counters in sysfs.
@@ -54,6 +56,9 @@ class KernelFeatures:
     has_cgroup_namespace: bool = True
     has_systemd_cgroups: bool = False
     has_ipv6: bool = True
+    is_rootless: bool = False
+    has_cgroups: bool = True
+    max_gid: int = (1 << 31) - 1
     may_raise_limits: bool = True
     oom_score_adj: int = 0
     online_cpus: frozenset[int] = frozenset({0})

@@ -1,0 +1,1 @@
+"""Rootless mode: start the daemon in namespaces that an unprivileged user owns."""

@@ -1,0 +1,81 @@
+"""The daemon's entry point inside the namespaces. Stdin is the channel to the supervisor."""
+
+from __future__ import annotations
+
+import os
+import resource
+import socket
+import sys
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from agent.rootless.config import SOURCE_VARIABLE, ConfigSource, read_rootless_config
+from api.errors import SkepError
+from process import linux
+from process.gc_tuning import freeze_imports
+
+# RootlessKit replaces /etc and /run by tmpfs, with a symlink for each entry of the host.
+# These entries belong to the system's daemons.
+_SYSTEM_PATHS = (
+    "/etc/docker",
+    "/etc/skep",
+    "/run/docker",
+    "/run/docker.sock",
+    "/run/skep",
+    "/run/skep.sock",
+)
+
+
+def main() -> int:
+    """Run the daemon until it stops."""
+    source = msgspec.json.decode(os.environ.pop(SOURCE_VARIABLE), type=ConfigSource)
+    fd_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (fd_limit, fd_limit))
+    os.umask(0o022)  # as under systemd; the users of containers must read /etc/hosts
+    try:
+        channel_fd = _open_channel()
+        _prepare_paths(source)
+        config = read_rootless_config(source)
+        Path("/run/skep.sock").symlink_to(str(config.addresses[0]).removeprefix("unix://"))
+        settings = replace(config.settings, host_sockets_fd=channel_fd)
+        with freeze_imports():
+            from agent import daemon  # noqa: PLC0415 - as in `skep daemon`
+        daemon.run(replace(config, settings=settings), partial(read_rootless_config, source))
+    except (SkepError, OSError) as error:
+        sys.stderr.write(f"skep daemon: {error}\n")
+        return 1
+    return 0
+
+
+def _open_channel() -> int:
+    """Move the channel from stdin, which children inherit, and send the supervisor a pidfd."""
+    channel = socket.socket(fileno=os.dup(0))
+    with open(os.devnull, "rb") as devnull:
+        os.dup2(devnull.fileno(), 0)
+    pidfd = os.pidfd_open(os.getpid())
+    socket.send_fds(channel, [b"\0"], [pidfd])
+    os.close(pidfd)
+    return channel.detach()
+
+
+def _prepare_paths(source: ConfigSource) -> None:
+    """Hide the files of the system's daemons, and put the user's in their place."""
+    for path in _SYSTEM_PATHS:
+        Path(path).unlink(missing_ok=True)
+    Path("/etc/skep").symlink_to(source.config_dir)
+    # Otherwise `-v /etc/app:/data` would create its source in the tmpfs, and lose the data.
+    linux.mount(None, "/etc", None, linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY, None)
+    # The symlink's target changes at each start, but containers record the socket's real path.
+    runtime_dirs = Path("/run/user")
+    if runtime_dirs.is_dir():
+        target = runtime_dirs.resolve()
+        runtime_dirs.unlink()
+        runtime_dirs.mkdir()
+        linux.mount(str(target), runtime_dirs, None, linux.MS_BIND | linux.MS_REC, None)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,61 @@
+"""The directories and the configuration of a rootless daemon."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from msgspec import Struct
+
+from agent.rootless.core.options import apply_rootless_defaults
+from agent.startup.config import DaemonConfig, build_config, read_file
+from agent.startup.origin import read_origin
+from client.connection.rootless import SOCKET_NAME, find_runtime_dir, get_xdg_dir
+
+SOURCE_VARIABLE = "_SKEP_ROOTLESS_CONFIG"
+
+
+class ConfigSource(Struct, frozen=True, kw_only=True):
+    """The inputs of the configuration.
+
+    The supervisor resolves them and passes them on in `SOURCE_VARIABLE`, because the user appears
+    as root inside the namespaces.
+    """
+
+    config_dir: str
+    data_dir: str
+    runtime_dir: str
+    file: str = ""
+    flags: dict[str, Any] = {}
+
+    @property
+    def state_dir(self) -> Path:
+        """The directory of the supervisor's pid file and of RootlessKit's state."""
+        return Path(self.runtime_dir, "skep-rootless")
+
+    @property
+    def default_data_root(self) -> Path:
+        """A subdirectory, because the user's group may traverse a data root, unlike `data_dir`."""
+        return Path(self.data_dir, "data")
+
+
+def locate_config(file: Path | None, flags: dict[str, Any]) -> ConfigSource:
+    """Return the current user's directories, with the command line's file and flags."""
+    return ConfigSource(
+        config_dir=str(get_xdg_dir("XDG_CONFIG_HOME", ".config") / "skep"),
+        data_dir=str(get_xdg_dir("XDG_DATA_HOME", ".local/share") / "skep"),
+        runtime_dir=str(find_runtime_dir()),
+        file=str(file.absolute()) if file else "",
+        flags=flags,
+    )
+
+
+def read_rootless_config(source: ConfigSource) -> DaemonConfig:
+    """Read the file, and apply flags and defaults. Errors: InvalidConfiguration, NeedsRoot."""
+    path = Path(source.file or Path(source.config_dir, "daemon.json"))
+    values = {**read_file(path, must_exist=bool(source.file)), **source.flags}
+    build_config(values, path)  # validates the types
+    values = apply_rootless_defaults(
+        values, data_root=source.default_data_root, socket=Path(source.runtime_dir, SOCKET_NAME)
+    )
+    return build_config(values, path, read_origin)

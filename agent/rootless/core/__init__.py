@@ -1,0 +1,1 @@
+"""Decisions of rootless mode, without I/O."""

@@ -1,0 +1,1 @@
+"""Rootless mode, run by an unprivileged user on a host of its own."""

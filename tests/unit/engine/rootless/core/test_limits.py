@@ -1,0 +1,31 @@
+"""A rootless daemon rejects the limits of controllers that it lacks."""
+
+import pytest
+
+from api.errors import InvalidArgument
+from api.types.containers import HostConfig
+from engine.core.runtime.kernel_features import KernelFeatures
+from engine.rootless.core.limits import check_delegated
+
+ONLY_MEMORY = KernelFeatures(
+    cgroup_version=2,
+    controllers=frozenset({"memory"}),
+    capabilities=frozenset(),
+    cpus=2,
+    memory_bytes=1 << 30,
+    kernel=(6, 1),
+    architecture="x86_64",
+)
+
+
+def test_delegated_and_unlimited_values_are_accepted():
+    check_delegated(HostConfig(Memory=1 << 26, PidsLimit=-1, BlkioDeviceReadBps=[]), ONLY_MEMORY)
+
+
+@pytest.mark.parametrize(
+    ("limit", "controller"),
+    [({"NanoCpus": 1}, "cpu"), ({"CpusetCpus": "0"}, "cpuset"), ({"BlkioWeight": 10}, "io")],
+)
+def test_error_names_the_missing_controller(limit, controller):
+    with pytest.raises(InvalidArgument, match=f"controller {controller},"):
+        check_delegated(HostConfig(**limit), ONLY_MEMORY)
