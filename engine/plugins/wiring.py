@@ -33,7 +33,9 @@ def create_plugins_env(containers: ContainersEnv, catalog: PluginCatalog) -> Plu
         runtime=Runc(private),
         bundles=BundleDirectories(private),
         kernel=containers.kernel,
-        resolve_cgroups_path=partial(resolve_cgroups_path, containers, HostConfig()),
+        resolve_cgroups_path=partial(
+            resolve_cgroups_path, containers, HostConfig(), may_use_systemd=False
+        ),
     )
     return PluginsEnv(
         settings=containers.settings,
