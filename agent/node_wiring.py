@@ -45,8 +45,8 @@ from agent.tasks.cluster_volumes import LazyNodeVolumes
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from agent.tunnel.rpc import serve_tunnel
 from agent.tunnel.server import TunnelServer
+from agent.volume_wiring import create_volumes, unmount_volumes
 from api.errors import NotFound, SkepError
-from api.types.cluster_volumes import NODE_CAPABILITY
 from api.types.networks import NetworkDisconnectRequest
 from api.types.nodes import NodeDescription
 from engine.containers.disconnect import disconnect
@@ -58,18 +58,13 @@ from engine.wiring import Engine
 from pki.channels import Credentials, open_session_channel, open_upload_channel
 from pki.manager_channel import open_local_session_channel
 from process.clock import Clock
-from process.lazy_imports import lazy_imports, load
+from process.lazy_imports import lazy_imports
 from transport.any_stub import AnyChannel
 
 with lazy_imports():
     from agent.plugins import controller as plugin_controller
-    from agent.volumes import containers as volume_containers
-    from agent.volumes import node_volumes
-    from agent.volumes import plugins as csi_plugins
 
 log = structlog.get_logger(__name__)
-
-_VOLUME_RECORDS = "cluster-volumes"  # in the data root
 
 
 def new_node(
@@ -103,7 +98,7 @@ def new_node(
     engine.overlay.state.attachments = ManagerAttachments(overlays)
     settings = engine.containers.settings
     get_plugin_tasks = cache(lambda: plugin_controller.PluginTasks(engine.plugins.load_env))
-    volumes = _create_volumes(engine, clock)
+    volumes = create_volumes(engine, clock)
     worker = TaskWorker(
         WorkerEnv(
             executor=EngineExecutor(engine.containers, engine.overlay.state),
@@ -161,26 +156,6 @@ def new_node(
     return node
 
 
-def _create_volumes(engine: Engine, clock: Clock) -> LazyNodeVolumes:
-    async def create() -> node_volumes.NodeVolumes:
-        list_users = partial(volume_containers.list_volume_users, engine.containers.store)
-        return node_volumes.NodeVolumes(await _load_csi_plugins(engine), list_users, clock)
-
-    has_records = (engine.containers.settings.current.data_root / _VOLUME_RECORDS).exists()
-    return LazyNodeVolumes(create, lambda: has_records or bool(_list_csi_plugins(engine)))
-
-
-def _list_csi_plugins(engine: Engine) -> list[str]:
-    records = env.store.all() if (env := engine.plugins.loaded_env) else ()
-    return [r.name for r in records if r.is_enabled and NODE_CAPABILITY in r.capabilities]
-
-
-async def _load_csi_plugins(engine: Engine) -> csi_plugins.CsiNodePlugins:
-    await load(csi_plugins)
-    directory = engine.containers.settings.current.data_root / _VOLUME_RECORDS
-    return csi_plugins.CsiNodePlugins(engine.plugins, partial(_list_csi_plugins, engine), directory)
-
-
 async def _describe_with_volumes(
     describe: Callable[[], Awaitable[NodeDescription]], volumes: LazyNodeVolumes
 ) -> NodeDescription:
@@ -199,11 +174,7 @@ async def remove_tasks(engine: Engine, node_id: str) -> None:
             if task_node_id is not None and node_id in ("", task_node_id):
                 operation = remove(engine.containers, container.id, force=True, volumes=True)
                 group.create_task(_log_failure(operation, container=container.id))
-    if _list_csi_plugins(engine):
-        plugins = await _load_csi_plugins(engine)
-        await asyncio.gather(
-            *(_log_failure(plugins.unmount(id_)) for id_ in await plugins.restore())
-        )
+    await unmount_volumes(engine)
     await engine.containers.trust.set_swarm_policy(b"")
     engine.overlay.state.attachments = NoAttachments()
     overlay = EngineOverlay(engine.overlay)

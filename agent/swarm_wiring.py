@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
+from starlette.requests import Request
 
 from agent.access.replica import AccessReplica
 from agent.adapters.interfaces import find_source_address, list_interfaces
@@ -17,7 +18,7 @@ from agent.adapters.node_file import DiskNodeFile
 from agent.core.addresses import HostInterfaces
 from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
-from agent.core.swarm_status import get_manager_unavailable_error
+from agent.core.swarm_status import get_manager_unavailable_error, is_control_available
 from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
 from agent.routes.metrics import NodeMetricsApp
 from agent.routes.task_proxy import TaskProxy
@@ -45,6 +46,7 @@ if TYPE_CHECKING:  # only a member of a swarm loads it
 with lazy_imports():
     from agent import node_wiring
     from agent.routes import audit as audit_routes
+    from agent.routes import cluster_volumes
     from agent.routes import networks as network_routes
     from agent.routes import openapi as openapi_routes
     from agent.routes import swarm as swarm_routes
@@ -73,6 +75,13 @@ class SwarmWiring(Struct, frozen=True):
     def view(self) -> SwarmView:
         """The engine's view of the swarm."""
         return SwarmView(self.membership, self.manager)
+
+    async def find_volumes(self, request: Request) -> cluster_volumes.ManagerVolumes | None:
+        """Return the cluster volumes for a request; None unless this node is a manager."""
+        await self.membership.wait_for_status()
+        if not is_control_available(self.membership.status):
+            return None
+        return cluster_volumes.ManagerVolumes(self.manager, request)
 
     async def stop(self, *, keep_tasks_running: bool) -> None:
         """Stop the node and its manager, but keep their files."""
@@ -136,7 +145,12 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
     async def describe_node() -> NodeDescription:
         system = replace(engine.system, cluster=NoCluster())
         privileges = system.settings.current.allow_service_privileges
-        return build_node_description(await info(system), system.version, privileges)
+        return build_node_description(
+            await info(system),
+            system.version,
+            privileges,
+            docker_paths=system.settings.current.docker_paths,
+        )
 
     async def new_node(state: SavedNodeState) -> SwarmNode:
         await load(node_wiring)
@@ -177,6 +191,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         launch_early=launcher.launch_early,
     )
     app.state.swarm_env = env
+    app.state.find_cluster_volumes = swarm.find_volumes
     proxy_env = ManagerProxyEnv(
         lambda: swarm.membership.status,
         swarm.membership.wait_for_status,

@@ -19,6 +19,7 @@ from manager.rpc.logs import LogsService
 from manager.rpc.membership import MembershipService
 from manager.rpc.overlay import OverlayRpcService
 from manager.rpc.raft import RaftService
+from manager.rpc.volumes import VolumesService
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
 from manager.store.replicated_store import ReplicatedStore
@@ -65,6 +66,7 @@ def create_grpc_services(
         "skep.v1.CA": CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
         "skep.v1.Access": AccessService(leader.create_getter(lambda term: term.access_feed)),
         "skep.v1.Identity": IdentityService(store, consensus.read_barrier),
+        "skep.v1.Volumes": VolumesService(store),
         "skep.v1.Logs": LogsService(
             leader.create_getter(lambda term: term.log_broker),
             leader.create_getter(lambda term: term.node_broker),

@@ -89,6 +89,7 @@ with lazy_imports():
         summaries,
         traefik,
         trust,
+        volumes,
     )
 
 # These routes are ready at once, so an upgrade that has replaced the files can still use them.
@@ -116,6 +117,7 @@ LAZY_ROUTES: LazyRoutes = {
     summaries: ("/cluster/summary*",),
     traefik: ("/cluster/traefik",),
     trust: ("/cluster/trust*",),
+    volumes: ("/volumes*",),
 }
 
 # The longest delay of the control loops during a burst of writes.

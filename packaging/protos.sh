@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# Generate the stubs of protos/skep/v1 and protos/buildkit, beside their .proto files; for BuildKit
-# only the messages, because grpcio does not serve its services.
+# Generate the stubs of protos/, beside their .proto files; for BuildKit and CSI only the messages,
+# because grpcio neither serves nor calls their services.
 #   protos.sh            write them
 #   protos.sh --check    exit 1 if the committed stubs are out of date
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 shopt -s nullglob
-folders=(protos/skep/v1 protos/buildkit)
+folders=(protos/skep/v1 protos/buildkit protos/csi)
 sources=(protos/skep/v1/*.proto)
-messages=(protos/buildkit/*.proto)
+messages=(protos/buildkit/*.proto protos/csi/*.proto)
 target=.
 if [ "${1:-}" = --check ]; then
     target=$(mktemp -d)

@@ -19,6 +19,8 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
+import msgspec
+
 from agent.adapters.assignments_wire import assignments_from_wire, to_wire
 from agent.core.assignments import AssignmentsMessage
 from agent.core.overlay_updates import merge_updates
@@ -36,6 +38,7 @@ from agent.ports.dispatcher import (
 from api.access.documents import AccessUpdate
 from api.errors import Overloaded, SkepError, Unavailable
 from api.swarm_errors import NoLeader
+from api.types.cluster_volumes import AssignedVolume, VolumeReport
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability, NodeRole
@@ -295,6 +298,22 @@ class _GrpcDispatcher:
                 await asyncio.sleep(error.retry_after_s + random.random())  # noqa: S311 - only jitter
             else:
                 return
+
+    async def watch_volumes(self) -> AsyncIterator[list[AssignedVolume]]:
+        """Yield all of this node's cluster volumes, and again after each change."""
+        call = AnyStub(self._channel, "skep.v1.Volumes").Watch(wire.VolumesWatchRequest())
+        try:
+            with translate_rpc_errors():
+                async for value in call:
+                    yield msgspec.msgpack.decode(value.msgpack, type=list[AssignedVolume])
+        finally:
+            call.cancel()
+
+    async def report_volume(self, report: VolumeReport) -> None:
+        """Report on one of this node's cluster volumes."""
+        stub = AnyStub(self._channel, "skep.v1.Volumes")
+        with _translate_unary_errors():
+            await stub.Report(to_wire(report), timeout=_UPDATE_TIMEOUT_S)
 
     async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:
         """Request a JWT for a task."""

@@ -11,6 +11,7 @@ from msgspec import Struct
 from agent.core.assignments import AssignmentsMessage
 from api.access.documents import AccessUpdate
 from api.errors import Unavailable
+from api.types.cluster_volumes import AssignedVolume, VolumeReport
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
 from api.types.logs import LogOptions, LogPosition
@@ -214,6 +215,14 @@ class DispatcherClient(Protocol):
 
     async def update_task_status(self, session_id: str, updates: Mapping[str, TaskStatus]) -> None:
         """Report the status of tasks, by task id."""
+        ...
+
+    def watch_volumes(self) -> AsyncIterator[list[AssignedVolume]]:
+        """Yield all of this node's cluster volumes, and again after each change."""
+        ...
+
+    async def report_volume(self, report: VolumeReport) -> None:
+        """Report on one of this node's cluster volumes."""
         ...
 
     async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:

@@ -20,6 +20,7 @@ from agent.ports.task_files import TaskFiles
 from agent.ports.task_sockets import TaskSockets
 from agent.secrets.credentials import TaskCredentials
 from agent.tasks.claimed_volumes import check_claimed_volumes, label_claimed_volumes
+from agent.tasks.cluster_volumes import LazyNodeVolumes
 from api.change_mode import is_reloadable
 from api.errors import NotFound, SkepError
 from api.secret_variables import find_sources
@@ -73,6 +74,7 @@ class ControllerEnv:
     build_files: Callable[[AssignedTask], Awaitable[Sequence[TaskFile]]]
     wait_for_drain: Callable[[AssignedTask], Awaitable[None]]
     pin_networks: Callable[[AssignedTask], AbstractAsyncContextManager[None]]
+    volumes: LazyNodeVolumes | None = None
 
 
 class TaskController:
@@ -81,6 +83,7 @@ class TaskController:
     def __init__(self, env: ControllerEnv, task: AssignedTask) -> None:
         self._env = env
         self._task = task
+        self._volumes = env.volumes if task.Volumes else None
         self._has_started = False
 
     @property
@@ -105,6 +108,8 @@ class TaskController:
             container.request.Image, self._task.RegistryAuth, container.owner, container.confinement
         )
         await check_claimed_volumes(self._env.executor, self._task, container)
+        if self._volumes is not None:
+            container = await self._volumes.acquire(self._task, container)
         # After the pull, so that credentials do not age during it.
         token_mounts = await self._env.credentials.prepare_token(self._task)
         files = await self._env.build_files(self._task)
@@ -123,6 +128,8 @@ class TaskController:
             await self._rewrite_files()
         await self._reopen_socket(container_id)
         if not self._env.executor.inspect(container_id).pid:
+            if self._volumes is not None:  # the node may have restarted since `prepare`
+                await self._volumes.acquire(self._task, self._env.build_container(self._task))
             await self._env.credentials.prepare_start(self._task, self._rewrite_files)
         try:
             async with self._env.pin_networks(self._task):
@@ -212,12 +219,14 @@ class TaskController:
                 exit_code = (await self._env.executor.wait_exit(container_id)).code
             except NotFound:
                 log.info("task.container_gone", task=task_name(self._task))
+        self._release_volumes()
         await self._close_socket()
         await self._env.files.remove(self._task.ID)
         return exit_code
 
     async def remove_files(self) -> None:
         """Delete the files and the socket of a task that has ended; a failure is only logged."""
+        self._release_volumes()
         await self._close_socket()
         try:
             await self._env.files.remove(self._task.ID)
@@ -262,6 +271,10 @@ class TaskController:
                 await self._env.executor.remount_socket(container_id)
         except SkepError as error:
             log.warning("task.socket_not_served", task=task_name(self._task), error=error.message)
+
+    def _release_volumes(self) -> None:
+        if self._volumes is not None:
+            self._volumes.release(self._task.ID)
 
     async def _close_socket(self) -> None:
         if ROLE in self._task.ServiceLabels:

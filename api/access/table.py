@@ -216,11 +216,11 @@ DOCKER_OPERATIONS: Final = (
     Operation("BuildCancel", "POST /build/cancel", "control", "build", DAEMON, reach=FILTERED),
     Operation("Grpc", "POST /grpc", "inspect", "build", DAEMON, HIJACK, reach=SHARED),
 
-    Operation("VolumeList", "GET /volumes", "list", "volume", DAEMON, reach=FILTERED),
-    Operation("VolumeCreate", "POST /volumes/create", "create", "volume", DAEMON, reach=FILTERED),
-    Operation("VolumeInspect", "GET /volumes/{name:path}", "inspect", "volume", DAEMON, reach=FILTERED),
-    Operation("VolumeUpdate", "PUT /volumes/{name:path}", "update", "volume", DAEMON),
-    Operation("VolumeDelete", "DELETE /volumes/{name:path}", "delete", "volume", DAEMON, reach=FILTERED),
+    Operation("VolumeList", "GET /volumes", "list", "volume", DAEMON | MANAGER_LOCAL, reach=FILTERED),
+    Operation("VolumeCreate", "POST /volumes/create", "create", "volume", DAEMON | LEADER, reach=FILTERED),
+    Operation("VolumeInspect", "GET /volumes/{name:path}", "inspect", "volume", DAEMON | MANAGER_LOCAL, reach=FILTERED),
+    Operation("VolumeUpdate", "PUT /volumes/{name:path}", "update", "volume", DAEMON | LEADER),
+    Operation("VolumeDelete", "DELETE /volumes/{name:path}", "delete", "volume", DAEMON | LEADER, reach=FILTERED),
     Operation("VolumePrune", "POST /volumes/prune", "delete", "volume", DAEMON, reach=FILTERED),
 
     Operation("NetworkList", "GET /networks", "list", "network", DAEMON | MANAGER, reach=FILTERED),

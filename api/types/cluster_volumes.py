@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
+from typing import Final
+
 from msgspec import Struct, field
 
 from api.types.nodes import Topology
 from api.types.objects import ClusterObject
+
+NODE_CAPABILITY: Final = "csinode"
+MAX_ERROR_LENGTH: Final = 500
 
 
 class TypeBlock(Struct, frozen=True):
@@ -83,3 +89,68 @@ class ClusterVolume(ClusterObject, frozen=True, kw_only=True, omit_defaults=True
     Spec: ClusterVolumeSpec = field(default_factory=ClusterVolumeSpec)
     PublishStatus: list[PublishStatus] = field(default_factory=list)
     Info: VolumeInfo | None = None
+
+
+class ClusterVolumeCreateRequest(Struct, frozen=True, kw_only=True):
+    """The body of POST /volumes/create, as managers read it."""
+
+    Name: str = ""
+    Driver: str = ""
+    DriverOpts: dict[str, str] = field(default_factory=dict)
+    Labels: dict[str, str] = field(default_factory=dict)
+    ClusterVolumeSpec: ClusterVolumeSpec = field(default_factory=ClusterVolumeSpec)
+
+
+class ClusterVolumeUpdateRequest(Struct, frozen=True, kw_only=True):
+    """The body of PUT /volumes/{name}."""
+
+    Spec: ClusterVolumeSpec = field(default_factory=ClusterVolumeSpec)
+
+
+class PublishState(StrEnum):
+    """The states of a volume on a node, in their order."""
+
+    PENDING_PUBLISH = "pending-publish"
+    PUBLISHED = "published"
+    PENDING_NODE_UNPUBLISH = "pending-node-unpublish"
+    PENDING_CONTROLLER_UNPUBLISH = "pending-controller-unpublish"
+
+
+class AssignedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A volume's publication, as the managers send it to its node.
+
+    TaskIDs may use the volume. EndedTaskIDs hold it until the node releases them.
+    """
+
+    ID: str
+    VolumeID: str
+    Name: str
+    Driver: str
+    AccessMode: VolumeAccessMode
+    Info: VolumeInfo
+    State: PublishState
+    PublishContext: dict[str, str] = field(default_factory=dict)
+    Secrets: dict[str, str] = field(default_factory=dict)
+    TaskIDs: list[str] = field(default_factory=list)
+    EndedTaskIDs: list[str] = field(default_factory=list)
+    ControllerErr: str = ""
+    NodeErr: str = ""
+
+    def __repr__(self) -> str:
+        return f"AssignedVolume(ID={self.ID!r}, Name={self.Name!r})"  # omits the secrets
+
+
+class VolumeReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A node's report on a publication. ReleasedTaskIDs do not run, and will not start."""
+
+    ID: str
+    VolumeID: str
+    ReleasedTaskIDs: list[str] = field(default_factory=list)
+    IsUnmounted: bool = False
+    Err: str = ""
+
+
+def qualify_driver(name: str) -> str:
+    """Return the name of a volume's plugin with its tag, as nodes report it."""
+    name = name.removeprefix("docker.io/")
+    return name if ":" in name.rpartition("/")[2] else f"{name}:latest"

@@ -183,10 +183,15 @@ def _find_older_version_ids(tx: Transaction, kind: SecretOrConfigKind[T], name: 
 
 
 def _find_referrer_names(tx: Transaction, stored: Secret | Config) -> set[str]:
-    """Return the names of the objects that refer to a secret in a label."""
+    """Return the names of the objects that refer to a secret by its name."""
     if isinstance(stored, Config):
         return set()
-    return {*find_label_referrers(tx, stored), *list_services_using_certificate(tx, stored)}
+    volumes = (f"volume {volume.name}" for volume in tx.volumes.by(secret=stored.spec.Name))
+    return {
+        *volumes,
+        *find_label_referrers(tx, stored),
+        *list_services_using_certificate(tx, stored),
+    }
 
 
 def _uses_any(tx: Transaction, service: Service, ids: set[str]) -> bool:

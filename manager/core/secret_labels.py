@@ -35,6 +35,7 @@ SECRET_LABELS: Final[Mapping[str, Validator]] = {
 
 SWARM_REFERRER: Final = "(the swarm)"
 
+_MAX_VOLUME_SECRET_BYTES: Final = 16 << 10
 _STACK_LABEL: Final = "com.docker.stack.namespace"
 
 
@@ -96,6 +97,17 @@ def check_new_version(view: View | Transaction, secret: Secret) -> None:
     """Reject secret data that is invalid for a referring label. Errors: InvalidSpec."""
     for referrer, label, labels in _iter_uses(view, secret):
         _validate(label, secret, labels, f" of {referrer}")
+    for volume in view.volumes.by(secret=secret.spec.Name):
+        check_volume_secret(volume.name, secret)
+
+
+def check_volume_secret(volume_name: str, secret: Secret) -> None:
+    """Reject a secret that cannot be passed to a CSI plugin. Errors: InvalidSpec."""
+    subject, data = f"volume {volume_name}: secret {secret.spec.Name}", secret.spec.Data
+    if not data or secret.spec.Templating:
+        raise InvalidSpec(f"{subject} {NO_DATA_REASON}")
+    if len(data) > _MAX_VOLUME_SECRET_BYTES or data.decode(errors="ignore").encode() != data:
+        raise InvalidSpec(f"{subject} must be UTF-8 text of at most 16 KiB")
 
 
 def _validate(label: str, secret: Secret, labels: Labels, owner: str = "") -> None:

@@ -12,7 +12,7 @@ from manager.access.feed import AccessFeed
 from manager.autoscale.loop import AutoscaleLoop
 from manager.core.network_keys import SECRET_BYTES
 from manager.core.rollout.results import CheckResultCache
-from manager.core.store.tables import SECRETS
+from manager.core.store.tables import SECRETS, VOLUMES
 from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.monitor import RolloutMonitor
@@ -51,6 +51,8 @@ from process.lazy_imports import lazy_imports, load
 with lazy_imports():
     from manager.secrets.drivers import loop as driver_loop
     from manager.secrets.vault import loop as sync_loop
+    from manager.volumes import loop as volume_loop
+    from manager.volumes import plugin as csi_plugin
 
 T = TypeVar("T")
 
@@ -158,6 +160,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "access feed": access_feed.run,
             "dispatch": dispatch.run,
             "secret drivers": partial(_run_secret_drivers, store, clock, dispatch),
+            "volumes": partial(_run_volumes, store, clock),
             "stats": StatsLoop(store, clock, sessions.stats).run,
             "logs": log_broker.run,
             "overlays": overlays.run,
@@ -178,6 +181,15 @@ async def _run_secret_drivers(store: ReplicatedStore, clock: Clock, dispatch: Di
         await driver_loop.DriverLoop(store, clock, dispatch).run()
 
     await run_on_demand(store, SECRETS, lambda secret: is_plugin_secret(secret.spec), run)
+
+
+async def _run_volumes(store: ReplicatedStore, clock: Clock) -> None:
+    async def run() -> None:
+        await load(volume_loop)
+        await load(csi_plugin)
+        await volume_loop.VolumeLoop(store, clock, csi_plugin.connect_controller).run()
+
+    await run_on_demand(store, VOLUMES, lambda _: True, run)
 
 
 async def _sync_secrets(store: ReplicatedStore, clock: Clock, vault: VaultReader) -> None:

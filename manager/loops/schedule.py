@@ -17,6 +17,7 @@ from manager.core.objects.access import AccessSettings
 from manager.core.objects.claim import Claim
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
+from manager.core.objects.volume import Volume
 from manager.core.scheduler.constraint import is_met
 from manager.core.scheduler.place import (
     ASSIGNED_MESSAGE,
@@ -26,18 +27,23 @@ from manager.core.scheduler.place import (
     Unschedulable,
 )
 from manager.core.scheduler.recheck import DecisionValidator
+from manager.core.scheduler.requirements import list_cluster_mounts
 from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
-from manager.core.store.tables import ACCESS_SETTINGS, CLAIMS, NODES, TASKS, slot_key
+from manager.core.store.tables import ACCESS_SETTINGS, CLAIMS, NODES, TASKS, VOLUMES, slot_key
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
+from process.lazy_imports import lazy_imports
 from process.time_slice import TimeSlice
 from process.times import to_api_time
+
+with lazy_imports():
+    from manager.volumes.core import placement as volume_placement
 
 log = structlog.get_logger(__name__)
 
@@ -61,6 +67,7 @@ class ScheduleLoop:
         self._scheduler = Scheduler()
         self._decision_batches: Iterator[list[Decision]] = iter(())
         self._unread: Iterator[Node | Task] | None = None
+        self._has_more_batches = False
         self._next_retry_s = 0.0
 
     async def run(self) -> None:
@@ -69,6 +76,7 @@ class ScheduleLoop:
             WatchFilter(NODES),
             WatchFilter(TASKS),
             WatchFilter(CLAIMS),
+            WatchFilter(VOLUMES),
             WatchFilter(ACCESS_SETTINGS),
         )
         await run_controller(self, self._store, self._clock, *filters)
@@ -76,7 +84,9 @@ class ScheduleLoop:
     def resync(self, view: View) -> None:
         """Start again. `reconcile` reads all nodes and tasks before it schedules."""
         self._scheduler = Scheduler(
-            self._tasks_in_slot, lambda task: get_task_constraints(self._store.view(), task)
+            self._tasks_in_slot,
+            lambda task: get_task_constraints(self._store.view(), task),
+            lambda task, node: volume_placement.explain_unfit(self._store.view(), task, node),
         )
         self._decision_batches = iter(())
         self._unread = chain(view.nodes, view.tasks.scan())
@@ -96,6 +106,8 @@ class ScheduleLoop:
                 self._scheduler.set_node(node)
             case Claim() as claim:
                 self._requeue_slot(claim)
+            case Volume():
+                self._scheduler.note_volume_change()
             case AccessSettings():
                 self._scheduler.forget_requirements()
 
@@ -107,7 +119,7 @@ class ScheduleLoop:
         if decisions := self._take_decisions() or self._start_round():
             await self._commit(decisions)
             return 0.0
-        if self._scheduler.has_new_work:
+        if self._has_more_batches or self._scheduler.has_new_work:
             return 0.0
         return self._next_retry_s - self._clock.now_s() if self._scheduler.has_work else NEVER
 
@@ -133,7 +145,7 @@ class ScheduleLoop:
 
     def _start_round(self) -> list[Decision]:
         """Give each service with pending tasks its turns; return the first decisions."""
-        if not self._scheduler.has_work:
+        if self._has_more_batches or not self._scheduler.has_work:
             return []
         now_s = self._clock.now_s()
         may_retry = now_s >= self._next_retry_s
@@ -147,10 +159,12 @@ class ScheduleLoop:
 
     def _take_decisions(self) -> list[Decision]:
         decisions: list[Decision] = []
+        self._has_more_batches = False
         time_slice = TimeSlice(now_s=self._clock.now_s)
         for batch in self._decision_batches:
             decisions += batch
             if len(decisions) >= _DECISIONS_PER_COMMIT or time_slice.is_over():
+                self._has_more_batches = True
                 break
         return decisions
 
@@ -208,7 +222,7 @@ def _build_decisions_change(
                 task is not None
                 and validator.is_still_valid(task, nodes.get(decision.node_id))
                 and (not has_policy or _is_allowed_by_scope(tx, task, decision.node_id))
-                and (assigned := reserve_node(tx, _assign(task, decision, statuses)))
+                and (assigned := _reserve(tx, _assign(task, decision, statuses)))
             ):
                 tasks.update(assigned)
             else:
@@ -216,6 +230,16 @@ def _build_decisions_change(
         return stale_ids
 
     return change
+
+
+def _reserve(tx: Transaction, task: Task) -> Task | None:
+    """Reserve an assigned task's claim and cluster volumes; write nothing if either is taken."""
+    if not list_cluster_mounts(task.spec):
+        return reserve_node(tx, task)
+    if volume_placement.explain_unfit(tx, task, tx.nodes.require(task.node_id)):
+        return None
+    claimed = reserve_node(tx, task)
+    return claimed and volume_placement.reserve_volumes(tx, claimed)
 
 
 def _is_allowed_by_scope(tx: Transaction, task: Task, node_id: str) -> bool:

@@ -19,6 +19,7 @@ from manager.core.orchestrator.rebalance import AUTO, LABEL
 from manager.core.orchestrator.slots import is_global
 from manager.core.orchestrator.view import ServiceView, is_refused_by_scheduler
 from manager.core.rollout.changes import active_rollout, is_latest_update, stable_service
+from manager.core.scheduler.requirements import list_cluster_mounts
 from manager.core.store.additions import FIELDS
 from manager.core.store.query import Rows, View
 from manager.core.store.tables import slot_key
@@ -131,7 +132,9 @@ def should_rebalance(view: View, service: Service) -> bool:
     """Return whether automatic rebalancing is enabled, by the service's or the cluster's label."""
     cluster = next(iter(view.clusters), None)
     default = "" if cluster is None else default_rebalance_policy(cluster)
-    return service.spec.Labels.get(LABEL, default) == AUTO and not is_stateful(service.spec)
+    spec = service.spec
+    is_enabled = spec.Labels.get(LABEL, default) == AUTO
+    return is_enabled and not is_stateful(spec) and not list_cluster_mounts(spec.TaskTemplate)
 
 
 def default_rebalance_policy(cluster: Cluster) -> str:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from api.errors import SkepError
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
-from api.types.nodes import EngineDescription, NodeDescription
+from api.types.nodes import EngineDescription, NodeCSIInfo, NodeDescription
 from api.types.resources import ResourceObject
 from api.types.tasks import LEASE_ENDING, ContainerStatus, ReloadStatus, TaskState, TaskStatus
 from api.wire_version import version_plugins
@@ -58,6 +58,7 @@ class Agent:
         self.overlays = NodeView()
         self.errors: list[str] = []
         self.resources = ResourceObject()
+        self.csi_info: list[NodeCSIInfo] = []
         self.is_cut_off = False
         self.rejects_tasks = False
         self._crashes = crashes
@@ -102,6 +103,7 @@ class Agent:
             description = NodeDescription(
                 Hostname=f"host-{self.node_id}",
                 Resources=self.resources,
+                CSIInfo=self.csi_info,
                 Engine=EngineDescription(Plugins=version_plugins()),
             )
             registration = Registration(

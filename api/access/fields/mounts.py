@@ -46,6 +46,8 @@ def list_mount_requirements(
         case "tmpfs":
             pairs = (mount.TmpfsOptions or TmpfsOptions()).Options or []
             return requirements + list_tmpfs_requirements(map("=".join, pairs), field)
+        case "cluster" if scope is not None and mount.Source in scope.Volumes:
+            return requirements
         case "image":
             return requirements
         case _:

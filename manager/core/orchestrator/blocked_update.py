@@ -17,9 +17,20 @@ from manager.core.rollout.changes import active_rollout
 from manager.core.rollout.nodes import build_sample_task, list_rollout_nodes
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
-from manager.core.scheduler.requirements import Requirements, build_requirements, host_ports
+from manager.core.scheduler.requirements import (
+    Requirements,
+    build_requirements,
+    host_ports,
+    list_cluster_mounts,
+)
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from process.lazy_imports import lazy_imports
+
+with lazy_imports():
+    from manager.volumes.core import placement as volume_placement
+
+_BLOCKED = "start-first cannot start a new task while the old task"
 
 
 def explain_blocked_update(view: View | Transaction, service: Service) -> str:
@@ -37,6 +48,18 @@ def explain_blocked_update(view: View | Transaction, service: Service) -> str:
     if not is_start_first or service.job is not None or active_rollout(view, service.id):
         return ""
     sample = build_sample_task(service)
+    return _explain_volume(view, service, sample) or _explain_full_nodes(view, service, sample)
+
+
+def _explain_volume(view: View | Transaction, service: Service, sample: Task) -> str:
+    if list_cluster_mounts(sample.spec):
+        for old in _find_outdated_tasks(view, service).values():
+            if name := volume_placement.find_contested_volume(view, old, sample):
+                return f"{_BLOCKED} has the volume {name}: use --update-order stop-first"
+    return ""
+
+
+def _explain_full_nodes(view: View | Transaction, service: Service, sample: Task) -> str:
     ports = host_ports(sample.endpoint.Spec.Ports)
     requirements = replace(build_requirements(sample), ports=ports)
     pipeline = FilterPipeline(requirements)
@@ -56,7 +79,7 @@ def explain_blocked_update(view: View | Transaction, service: Service) -> str:
     if not cause:
         return ""
     remedy = "use --update-order stop-first" + ("" if is_global else ", or add a node")
-    return f"start-first cannot start a new task while the old task {cause}: {remedy}"
+    return f"{_BLOCKED} {cause}: {remedy}"
 
 
 def _find_outdated_tasks(view: View | Transaction, service: Service) -> dict[str, Task]:

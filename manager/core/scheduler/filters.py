@@ -12,11 +12,13 @@ from typing import ClassVar
 from api import host_labels, publish_address
 from api.types.nodes import NodeAvailability, NodeState, Platform
 from api.wire_version import supported_version
+from manager.core.objects.node import Node
 from manager.core.scheduler.constraint import is_met
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.requirements import Requirements
 from manager.core.scheduler.resources import NO_RESERVATION
 
+_MAX_VOLUME_CAUSES = 2
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv6l": "arm"}
 
 
@@ -83,7 +85,7 @@ class ResourceFilter(Filter):
 
 
 class PluginFilter(Filter):
-    """The node has the volume and log drivers that the task needs.
+    """The node has the volume, network and log drivers that the task needs.
 
     A node that reports no log drivers is assumed to have all of them.
     """
@@ -182,13 +184,38 @@ class MaxReplicasFilter(Filter):
 
 
 class VolumesFilter(Filter):
-    """Excludes every node if the task mounts a CSI cluster volume, which is not supported."""
+    """The node has a CSI plugin, if the task mounts a cluster volume. Older agents report none."""
 
     is_static = True
     reason = "cannot fulfill requested CSI volume mounts on {nodes}"
 
     def __init__(self, requirements: Requirements) -> None:
-        super().__init__(lambda _: False, is_enabled=requirements.needs_cluster_volume)
+        super().__init__(
+            lambda info: bool(info.node.description.CSIInfo),
+            is_enabled=requirements.needs_cluster_volume,
+        )
+
+
+class VolumeStateFilter(Filter):
+    """A task's cluster volumes are available on the node now; `explain_unfit` says why not."""
+
+    is_static = False
+    reason = VolumesFilter.reason
+
+    def __init__(self, explain_unfit: Callable[[Node], str]) -> None:
+        self._causes: dict[NodeInfo, str] = {}
+
+        def fits(info: NodeInfo) -> bool:
+            if info not in self._causes:
+                self._causes[info] = explain_unfit(info.node)
+            return not self._causes[info]
+
+        super().__init__(fits, is_enabled=True)
+
+    def explain(self, node_count: int) -> str:
+        """Return the message, with the causes."""
+        causes = sorted({*self._causes.values()} - {""})[:_MAX_VOLUME_CAUSES]
+        return f"{super().explain(node_count)}: {', or '.join(causes)}"
 
 
 def _format_nodes(count: int) -> str:

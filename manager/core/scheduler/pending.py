@@ -64,6 +64,11 @@ class PendingTasks:
         group = self._groups[version]
         return group.unassigned.get(task_id) or group.preassigned.get(task_id)
 
+    def any_task(self, version: ServiceVersion) -> Task | None:
+        """Return any task of a version."""
+        group = self._groups.get(version)
+        return next(iter((group.unassigned or group.preassigned).values())) if group else None
+
     def any_unassigned(self, version: ServiceVersion) -> Task | None:
         """Return any task of a version that is not preassigned to a node."""
         group = self._groups.get(version)

@@ -42,8 +42,8 @@ FILTERS: tuple[Callable[[Requirements], Filter], ...] = (
 class FilterPipeline:
     """The filters that are enabled for a set of task requirements."""
 
-    def __init__(self, requirements: Requirements) -> None:
-        filters = [filter_class(requirements) for filter_class in FILTERS]
+    def __init__(self, requirements: Requirements, *extra: Filter) -> None:
+        filters = [*(filter_class(requirements) for filter_class in FILTERS), *extra]
         self._filters = [node_filter for node_filter in filters if node_filter.is_enabled]
         self._static = [node_filter for node_filter in self._filters if node_filter.is_static]
         self._dynamic = [node_filter for node_filter in self._filters if not node_filter.is_static]

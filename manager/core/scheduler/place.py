@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from msgspec import Struct
 
 from api.types.resources import GenericResource
+from manager.core.scheduler.filters import Filter
 from manager.core.scheduler.layout import EligibleNodeTree
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
@@ -42,6 +43,7 @@ def place_tasks(
     node_tree: EligibleNodeTree,
     load: ServiceLoad,
     all_nodes: Iterable[NodeInfo],
+    *extra: Filter,
 ) -> list[Decision]:
     """Choose a node for each task, and record each assignment on its node.
 
@@ -50,12 +52,12 @@ def place_tasks(
 
     Runs in O(tasks * log(nodes) + the nodes that have tasks of the service).
     """
-    tree = DecisionTree(requirements, node_tree, load)
+    tree = DecisionTree(requirements, node_tree, load, *extra)
     decisions: list[Decision] = []
     for index, task_id in enumerate(task_ids):
         info = tree.pick_node()
         if info is None:
-            reason = FilterPipeline(requirements).explain(all_nodes)
+            reason = FilterPipeline(requirements, *extra).explain(all_nodes)
             decisions.extend(Unschedulable(unplaced_id, reason) for unplaced_id in task_ids[index:])
             break
         generic_resources = info.assign(task_id, requirements)

@@ -7,12 +7,13 @@ from collections.abc import Iterable
 from msgspec import Struct, UnsetType
 
 from api.host_labels import list_privileges
+from api.node_networks import NETWORK_DRIVERS_LABEL
 from api.publish_address import list_host_mode_subnets
 from api.task_labels import required_task_version
 from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.containers import Mount
 from api.types.nodes import Platform
-from api.types.tasks import Placement
+from api.types.tasks import Placement, TaskSpec
 from manager.core.objects.task import Task
 from manager.core.scheduler.constraint import Constraint, parse_constraints
 from manager.core.scheduler.resources import Reservation, get_reservation
@@ -96,6 +97,17 @@ def build_requirements(task: Task, scope_constraints: tuple[Constraint, ...] = (
     )
 
 
+def list_cluster_mounts(spec: TaskSpec) -> list[Mount]:
+    """Return a task's mounts of cluster volumes."""
+    mounts = spec.ContainerSpec.Mounts if spec.ContainerSpec is not None else ()
+    return [mount for mount in mounts if mount.Type == "cluster"] if mounts else []
+
+
+def has_placeholders(mounts: Iterable[Mount]) -> bool:
+    """Return whether the sources of mounts may differ between the tasks of a service."""
+    return any("{{" in (mount.Source or "") for mount in mounts)
+
+
 def list_spread_labels(placement: Placement | None) -> tuple[str, ...]:
     """Return the labels over which tasks are spread.
 
@@ -126,6 +138,8 @@ def _iter_required_plugins(task: Task, mounts: Iterable[Mount]) -> Iterable[tupl
         driver = _volume_driver(mount)
         if driver not in ("", "local"):
             yield "Volume", driver
+    for driver in task.service_labels.get(NETWORK_DRIVERS_LABEL, "").split():
+        yield "Network", driver
     log_driver = task.log_driver or task.spec.LogDriver
     if log_driver is not None and log_driver.Name not in ("", "none"):
         yield "Log", log_driver.Name

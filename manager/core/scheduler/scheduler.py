@@ -16,11 +16,18 @@ from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.cluster_view import ClusterView
 from manager.core.scheduler.constraint import Constraint
+from manager.core.scheduler.filters import Filter, VolumeStateFilter
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pending import PendingTasks
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.place import Decision, Unschedulable, confirm_preassigned, place_tasks
-from manager.core.scheduler.requirements import Requirements, ServiceVersion, build_requirements
+from manager.core.scheduler.requirements import (
+    Requirements,
+    ServiceVersion,
+    build_requirements,
+    has_placeholders,
+    list_cluster_mounts,
+)
 from manager.core.scheduler.spread import ServiceLoad
 
 _MIN_BATCH_SIZE = 512
@@ -55,13 +62,16 @@ class Scheduler:
     `get_slot_tasks` returns all tasks in the slot of a task. When a replacement is placed, the
     tasks that it replaces are not counted, since they will stop once it is running.
     `get_scope_constraints` is asked once for each spec, until `forget_requirements`.
+    `explain_volumes` returns why a task cannot have its cluster volumes on a node, or "".
     """
 
     def __init__(
         self,
         get_slot_tasks: Callable[[Task], Iterable[Task]] = lambda _: (),
         get_scope_constraints: Callable[[Task], tuple[Constraint, ...]] = lambda _: (),
+        explain_volumes: Callable[[Task, Node], str] = lambda _task, _node: "",
     ) -> None:
+        self._explain_volumes = explain_volumes
         self._get_scope_constraints = get_scope_constraints
         self._get_slot_tasks = get_slot_tasks
         self._view = ClusterView()
@@ -87,6 +97,10 @@ class Scheduler:
     def forget_requirements(self) -> None:
         """Compute the requirements of pending tasks again, after the access policy has changed."""
         self._requirements.clear()
+        self._request_retry()
+
+    def note_volume_change(self) -> None:
+        """Try the unschedulable tasks again, after a cluster volume has changed."""
         self._request_retry()
 
     def node(self, node_id: str) -> Node | None:
@@ -140,7 +154,13 @@ class Scheduler:
         if may_retry and self._is_retry_due:
             self._is_retry_due = False
             self._pending.retry_all()
-        versions = self._pending.schedulable()
+        versions = []
+        for version in self._pending.schedulable():
+            sample = self._pending.any_task(version)
+            if sample is not None and list_cluster_mounts(sample.spec):
+                yield from self._schedule_with_volumes(version, sample, now_ns)
+            else:
+                versions.append(version)
         for version in versions:
             if decisions := self._decide_or_report_error(
                 version, partial(self._confirm_preassigned, version)
@@ -162,6 +182,50 @@ class Scheduler:
                 if unreported:
                     yield unreported
             current_round = next_round
+
+    def _schedule_with_volumes(
+        self, version: ServiceVersion, sample: Task, now_ns: int
+    ) -> Iterator[list[Decision]]:
+        """Try each task of a version with cluster volumes once.
+
+        Several tasks may be placed for one free volume. The commit reserves it for the first, and
+        undoes the other decisions.
+        """
+        # First, so that a task that is added between two batches clears the mark.
+        self._pending.mark_unschedulable(version)
+        task_ids = self._pending.unassigned(version)
+        size = 1 if has_placeholders(list_cluster_mounts(sample.spec)) else _MIN_BATCH_SIZE
+        batches = [[task.id] for task in self._pending.preassigned(version)]
+        batches += [task_ids[start : start + size] for start in range(0, len(task_ids), size)]
+        for batch in batches:
+            if tasks := [*filter(None, map(self._pending.task, batch))]:
+                place = partial(self._place_with_volumes, tasks, now_ns)
+                decisions = self._decide_or_report_error(version, place)
+                self._record_assignments(version, decisions)
+                yield [
+                    decision for decision in decisions if not self._is_already_reported(decision)
+                ]
+
+    def _place_with_volumes(self, tasks: list[Task], now_ns: int) -> list[Decision]:
+        task = tasks[0]
+        volumes = VolumeStateFilter(partial(self._explain_volumes, task))
+        if not task.node_id:
+            return self._place(task, [task.id for task in tasks], now_ns, volumes)
+        requirements = self._get_requirements(task)
+        pipeline = FilterPipeline(requirements, volumes)
+        return [confirm_preassigned(task.id, requirements, pipeline, self._view.info(task.node_id))]
+
+    def _place(
+        self, sample: Task, task_ids: list[str], now_ns: int, *extra: Filter
+    ) -> list[Decision]:
+        requirements, view = self._get_requirements(sample), self._view
+        load = ServiceLoad(
+            view.count_tasks(requirements.service_id),
+            self._count_tasks_being_replaced(task_ids),
+            view.count_failures((sample.service_id, sample.spec_version), now_ns),
+        )
+        tree = view.node_tree(requirements)
+        return place_tasks(task_ids, requirements, tree, load, view.infos, *extra)
 
     def _decide_or_report_error(
         self, version: ServiceVersion, decide: Callable[[], list[Decision]]
@@ -207,15 +271,7 @@ class Scheduler:
         sample = self._pending.any_unassigned(version)
         if sample is None:
             return []
-        requirements, view = self._get_requirements(sample), self._view
-        task_ids = self._pending.unassigned(version, batch_size)
-        load = ServiceLoad(
-            view.count_tasks(requirements.service_id),
-            self._count_tasks_being_replaced(task_ids),
-            view.count_failures(version, now_ns),
-        )
-        tree = view.node_tree(requirements)
-        decisions = place_tasks(task_ids, requirements, tree, load, view.infos)
+        decisions = self._place(sample, self._pending.unassigned(version, batch_size), now_ns)
         self._record_assignments(version, decisions)
         last = decisions[-1]
         if isinstance(last, Unschedulable):

@@ -15,6 +15,7 @@ from heapq import heapify, heappop, heappush, heapreplace
 
 from msgspec import Struct
 
+from manager.core.scheduler.filters import Filter
 from manager.core.scheduler.layout import EligibleNodeTree, LabelPath, NodePool, Subtree
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
@@ -41,10 +42,14 @@ class DecisionTree:
     """
 
     def __init__(
-        self, requirements: Requirements, node_tree: EligibleNodeTree, load: ServiceLoad
+        self,
+        requirements: Requirements,
+        node_tree: EligibleNodeTree,
+        load: ServiceLoad,
+        *extra: Filter,
     ) -> None:
         self._service_id = requirements.service_id
-        self._pipeline = FilterPipeline(requirements)
+        self._pipeline = FilterPipeline(requirements, *extra)
         self._load = load
         self._leaves: list[_Leaf] = []
         counts = {**dict.fromkeys(load.failures, 0), **load.tasks}

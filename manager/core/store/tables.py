@@ -331,7 +331,17 @@ CONFIGS: Table[Config] = Table(
     conflict_error=ConfigExists,
     not_found_error=NoSuchConfig,
 )
-VOLUMES: Table[Volume] = Table("volume", Volume, _ANNOTATION_INDEXES, name=_annotated_name)
+VOLUMES: Table[Volume] = Table(
+    "volume",
+    Volume,
+    {
+        **_ANNOTATION_INDEXES,
+        "group": _attribute_index("spec.Group"),
+        "node": TableIndex(lambda volume: [*volume.publications], ("publications",)),
+        "secret": TableIndex(lambda volume: [*{s.Secret for s in volume.spec.Secrets}], ("spec",)),
+    },
+    name=_annotated_name,
+)
 CLAIMS: Table[Claim] = Table(
     "claim",
     Claim,

@@ -13,6 +13,7 @@ from api.types.services import ServiceSpec, UpdateOrder
 from api.types.tasks import TaskSpec
 from manager.claims.core.labels import is_stateful
 from manager.core.allocator.vips import get_network_attachments
+from manager.core.scheduler.requirements import list_cluster_mounts
 from manager.core.validate.names import quoted
 
 LABEL: Final = "skep.drain.order"
@@ -26,6 +27,12 @@ def explain_stop_first(spec: ServiceSpec, old: TaskSpec) -> str:
         return f"it writes to the volume {volume}"
     if (order := _get_order(spec)) is not None:
         return "" if order is UpdateOrder.START_FIRST else f"its label {LABEL} is {order}"
+    return _explain_default_order(spec, old)
+
+
+def _explain_default_order(spec: ServiceSpec, old: TaskSpec) -> str:
+    if mounts := list_cluster_mounts(old):
+        return f"it mounts the cluster volume {mounts[0].Source}"
     if path := _find_written_source("bind", spec.TaskTemplate, old):
         return f"it writes to {path}"
     if spec.UpdateConfig is not None:

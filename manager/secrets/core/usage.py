@@ -145,6 +145,10 @@ def _iter_label_uses(view: View | Transaction) -> Iterator[tuple[str, str, str]]
         yield secret.id, referrer, f"label {label}"
     for id_, service_name in iter_certificate_uses(view):
         yield id_, service_name, "certificate"
+    for volume in view.volumes:
+        for reference in volume.spec.Secrets:
+            if named := view.secrets.find(name=reference.Secret):
+                yield named.id, f"(the volume {volume.name})", f"plugin key {reference.Key}"
     for label in CA_LABELS:
         name = unquote(get_swarm_labels(view).get(label, ""))
         if content := view.secrets.find(name=name) or view.configs.find(name=name):

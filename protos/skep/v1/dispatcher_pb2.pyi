@@ -42,6 +42,14 @@ ASSIGNMENT_KIND_CONFIG: AssignmentKind
 ASSIGNMENT_KIND_NETWORK: AssignmentKind
 ASSIGNMENT_KIND_VOLUME: AssignmentKind
 
+class VolumesWatchRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class VolumesReportResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class ApiValue(_message.Message):
     __slots__ = ("version", "msgpack")
     VERSION_FIELD_NUMBER: _ClassVar[int]

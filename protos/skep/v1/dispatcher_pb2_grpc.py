@@ -287,3 +287,124 @@ class Dispatcher:
             timeout,
             metadata,
             _registered_method=True)
+
+
+class VolumesStub:
+    """The cluster volumes of a node. Only nodes with a CSI plugin call it.
+    """
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.Watch = channel.unary_stream(
+                '/skep.v1.Volumes/Watch',
+                request_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.VolumesWatchRequest.SerializeToString,
+                response_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.FromString,
+                _registered_method=True)
+        self.Report = channel.unary_unary(
+                '/skep.v1.Volumes/Report',
+                request_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.SerializeToString,
+                response_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.VolumesReportResponse.FromString,
+                _registered_method=True)
+
+
+class VolumesServicer:
+    """The cluster volumes of a node. Only nodes with a CSI plugin call it.
+    """
+
+    def Watch(self, request, context):
+        """All publications on the caller's node, and all again after each change, as a list of
+        api.types.cluster_volumes.AssignedVolume. The first message has every committed change.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Report(self, request, context):
+        """Store an api.types.cluster_volumes.VolumeReport. Repeated or late reports do no harm.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_VolumesServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'Watch': grpc.unary_stream_rpc_method_handler(
+                    servicer.Watch,
+                    request_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.VolumesWatchRequest.FromString,
+                    response_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.SerializeToString,
+            ),
+            'Report': grpc.unary_unary_rpc_method_handler(
+                    servicer.Report,
+                    request_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.FromString,
+                    response_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.VolumesReportResponse.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'skep.v1.Volumes', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+    server.add_registered_method_handlers('skep.v1.Volumes', rpc_method_handlers)
+
+
+ # This class is part of an EXPERIMENTAL API.
+class Volumes:
+    """The cluster volumes of a node. Only nodes with a CSI plugin call it.
+    """
+
+    @staticmethod
+    def Watch(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/skep.v1.Volumes/Watch',
+            protos_dot_skep_dot_v1_dot_dispatcher__pb2.VolumesWatchRequest.SerializeToString,
+            protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Report(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/skep.v1.Volumes/Report',
+            protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.SerializeToString,
+            protos_dot_skep_dot_v1_dot_dispatcher__pb2.VolumesReportResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)

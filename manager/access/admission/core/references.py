@@ -45,7 +45,7 @@ def check_references(
             check_name(rights, "secret", f"{label}_{name}", stack)
     _check_networks(tx, rights, stack, spec, old)
     for mount in _get_container(spec).Mounts:
-        if mount.Type == "volume" and mount.Source:
+        if mount.Type in ("volume", "cluster") and mount.Source:
             check_volume_name(rights, stack, mount.Source, spec.Name)
     _check_services(tx, rights, stack, spec)
 

@@ -1,0 +1,82 @@
+"""Pass the requests of `docker volume` that concern cluster volumes to the local manager."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from dataclasses import dataclass
+from http import HTTPStatus
+from typing import Final, TypeVar
+from urllib.parse import quote
+
+import msgspec
+from msgspec.structs import replace
+from starlette.requests import Request
+from starlette.responses import Response
+
+from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
+from api.errors import Unavailable
+from api.filters import Filters, passes_label_filters
+from api.http.principals import build_principal_headers, delegate_record, get_principal, get_rights
+from api.types.volumes import Volume, VolumeListResponse
+from engine.core.volume_filters import matches_name
+
+T = TypeVar("T")
+
+_READ_TIMEOUT_S: Final = 5.0
+_NO_ANSWER: Final = "cluster volumes are not listed, because the local manager does not answer"
+
+
+@dataclass(frozen=True, slots=True)
+class ManagerVolumes:
+    """Implements `ClusterVolumes`."""
+
+    manager: LocalManagerClient
+    request: Request
+
+    async def extend_list(self, local: VolumeListResponse, filters: Filters) -> VolumeListResponse:
+        """Add the matching cluster volumes to a list, or else a warning."""
+        response = await self._read("/volumes", VolumeListResponse)
+        if response is None:
+            return replace(local, Warnings=[*(local.Warnings or ()), _NO_ANSWER])
+        matching = [volume for volume in response.Volumes if _matches(volume, filters)]
+        return replace(local, Volumes=[*local.Volumes, *sorted(matching, key=lambda v: v.Name)])
+
+    async def find(self, ref: str) -> Volume | None:
+        """Return a cluster volume; None if there is none, or if the manager does not answer."""
+        if not ref or get_rights(self.request.scope) is not None:
+            return None
+        return await self._read(f"/volumes/{quote(ref, safe='')}", Volume)
+
+    async def forward(self, ref: str, body: bytes = b"") -> Response:
+        """Let the managers serve and record the request. Errors: Unavailable."""
+        scope = self.request.scope
+        headers = [
+            *build_principal_headers(get_principal(scope)),
+            (b"content-type", b"application/json"),
+            (b"content-length", b"%d" % len(body)),
+        ]
+        target = f"/volumes/{quote(ref, safe='')}?".encode() + scope["query_string"]
+        request = ManagerRequest(self.request.method.encode(), target, headers, body)
+        response = await fetch(self.manager, request)
+        delegate_record(scope)
+        media_type = "application/json" if response.body else None
+        return Response(response.body, response.status, media_type=media_type)
+
+    async def _read(self, path: str, response_type: type[T]) -> T | None:
+        with suppress(Unavailable, TimeoutError):
+            async with asyncio.timeout(_READ_TIMEOUT_S):
+                response = await fetch(self.manager, ManagerRequest(b"GET", path.encode()))
+            if response.status == HTTPStatus.OK:
+                return msgspec.json.decode(response.body, type=response_type)
+        return None
+
+
+def _matches(volume: Volume, filters: Filters) -> bool:
+    # Scripts remove all dangling volumes, but a cluster volume has no task whenever it moves.
+    return (
+        not filters.flag("dangling")
+        and volume.Driver in (filters.get("driver") or (volume.Driver,))
+        and matches_name(filters, volume.Name)
+        and passes_label_filters(volume.Labels or {}, filters)
+    )

@@ -1,0 +1,62 @@
+"""Wiring of a node's cluster volumes. agent/volumes is imported only once it has work."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from pathlib import Path
+
+import structlog
+
+from agent.tasks.cluster_volumes import LazyNodeVolumes
+from api.errors import SkepError
+from api.types.cluster_volumes import NODE_CAPABILITY
+from engine.wiring import Engine
+from process.clock import Clock
+from process.lazy_imports import lazy_imports, load
+
+with lazy_imports():
+    from agent.volumes import containers, node_volumes, plugins
+
+log = structlog.get_logger(__name__)
+
+
+def create_volumes(engine: Engine, clock: Clock) -> LazyNodeVolumes:
+    """Return the cluster volumes of a swarm node."""
+
+    async def create() -> node_volumes.NodeVolumes:
+        list_users = partial(containers.list_volume_users, engine.containers.store)
+        return node_volumes.NodeVolumes(await _load_plugins(engine), list_users, clock)
+
+    has_records = _locate_records(engine).exists()
+    return LazyNodeVolumes(create, lambda: has_records or bool(_list_plugins(engine)))
+
+
+async def unmount_volumes(engine: Engine) -> None:
+    """Unmount all cluster volumes of a node that leaves its swarm; failures are only logged."""
+    if not _list_plugins(engine):
+        return
+    node_plugins = await _load_plugins(engine)
+
+    async def unmount(publication_id: str) -> None:
+        try:
+            await node_plugins.unmount(publication_id)
+        except SkepError as error:
+            log.warning("swarm.not_removed", error=error.message, publication=publication_id)
+
+    await asyncio.gather(*map(unmount, await node_plugins.restore()))
+
+
+async def _load_plugins(engine: Engine) -> plugins.CsiNodePlugins:
+    await load(plugins)
+    list_names = partial(_list_plugins, engine)
+    return plugins.CsiNodePlugins(engine.plugins, list_names, _locate_records(engine))
+
+
+def _list_plugins(engine: Engine) -> list[str]:
+    records = env.store.all() if (env := engine.plugins.loaded_env) else ()
+    return [r.name for r in records if r.is_enabled and NODE_CAPABILITY in r.capabilities]
+
+
+def _locate_records(engine: Engine) -> Path:
+    return engine.containers.settings.current.data_root / "cluster-volumes"

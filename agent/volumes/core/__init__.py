@@ -1,0 +1,1 @@
+"""Decisions about the cluster volumes of a node, without I/O."""

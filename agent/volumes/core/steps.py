@@ -1,0 +1,65 @@
+"""Decide a node's next step for one publication, and its report to the managers.
+
+    absent ── record on disk, stage, publish ──► mounted ── unpublish, unstage, forget ──► absent
+
+A record means "may be mounted". Both steps are idempotent, and are repeated after a restart.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import Enum, auto
+
+from msgspec import Struct
+
+from api.types.cluster_volumes import AssignedVolume, PublishState, VolumeReport
+
+
+class VolumeStep(Enum):
+    """A sequence of calls to the plugin."""
+
+    MOUNT = auto()
+    UNMOUNT = auto()
+
+
+class VolumeMountState(Struct, frozen=True, kw_only=True):
+    """A node's knowledge of a publication.
+
+    ready_task_ids: the tasks for which the plugin has confirmed the mount. Each new task needs its
+                    own confirmation, because a plugin's restart can end its mounts.
+    """
+
+    may_be_mounted: bool = False
+    ready_task_ids: frozenset[str] = frozenset()
+    error: str = ""
+
+
+def choose_step(volume: AssignedVolume | None, state: VolumeMountState) -> VolumeStep | None:
+    """Return the next step. `volume` is None if the managers no longer list the publication."""
+    if volume is not None and volume.State is PublishState.PUBLISHED:
+        return None if state.ready_task_ids.issuperset(volume.TaskIDs) else VolumeStep.MOUNT
+    return VolumeStep.UNMOUNT if state.may_be_mounted else None
+
+
+def may_start(volume: AssignedVolume, state: VolumeMountState, task_id: str) -> bool:
+    """Return whether a task's container may start on a volume."""
+    return task_id in volume.TaskIDs and task_id in state.ready_task_ids
+
+
+def build_report(
+    volume: AssignedVolume, state: VolumeMountState, may_run: Callable[[str], bool]
+) -> VolumeReport | None:
+    """Return the facts that the managers lack, if any.
+
+    may_run: whether a task's container runs or is about to, whatever the managers believe.
+    """
+    report = VolumeReport(
+        ID=volume.ID,
+        VolumeID=volume.VolumeID,
+        ReleasedTaskIDs=[task_id for task_id in volume.EndedTaskIDs if not may_run(task_id)],
+        IsUnmounted=volume.State is PublishState.PENDING_NODE_UNPUBLISH
+        and not state.may_be_mounted,
+        Err=state.error,
+    )
+    is_new = report.ReleasedTaskIDs or report.IsUnmounted or report.Err != volume.NodeErr
+    return report if is_new else None

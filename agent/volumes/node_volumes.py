@@ -1,0 +1,191 @@
+"""Follow the publications on this node: mount them for tasks, and give them back."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection
+from typing import Final, Protocol
+
+import structlog
+from msgspec.structs import replace
+
+from agent.core.task_to_container import TaskContainer
+from agent.ports.dispatcher import DispatcherClient
+from agent.volumes.core.mounts import PublishedPath, with_published_paths
+from agent.volumes.core.steps import (
+    VolumeMountState,
+    VolumeStep,
+    build_report,
+    choose_step,
+    may_start,
+)
+from api.errors import Conflict, SkepError, Unavailable
+from api.types.assignments import AssignedTask
+from api.types.cluster_volumes import MAX_ERROR_LENGTH, AssignedVolume
+from api.types.nodes import NodeCSIInfo
+from api.types.tasks import VolumeAttachment
+from process.backoff import Backoff
+from process.clock import Clock
+from process.notifier import Notifier
+from process.tasks import wait_first
+
+log = structlog.get_logger(__name__)
+
+_BACKOFF: Final = Backoff(initial_s=0.5, max_s=30.0)
+_POLL_S: Final = 1.0
+# A task waits this long for a volume, or only the shorter time if the plugin reports an error.
+_MOUNT_TIMEOUT_S: Final = 300.0
+_ERROR_TIMEOUT_S: Final = 30.0
+_ABSENT: Final = VolumeMountState()
+
+
+class NodePlugins(Protocol):
+    """The node services of CSI plugins. All methods may be repeated, and raise a SkepError."""
+
+    async def describe(self) -> list[NodeCSIInfo]:
+        """Return this node's identity for each plugin; never raises."""
+        ...
+
+    async def restore(self) -> list[str]:
+        """Return the publications that an earlier daemon may have mounted."""
+        ...
+
+    async def mount(self, volume: AssignedVolume) -> str:
+        """Mount a publication, and return its path on the host."""
+        ...
+
+    async def unmount(self, publication_id: str) -> None:
+        """Undo a whole or partial `mount`."""
+        ...
+
+
+class NodeVolumes:
+    """A node's cluster volumes. `list_users` returns the running tasks on a publication."""
+
+    def __init__(
+        self, plugins: NodePlugins, list_users: Callable[[str], Collection[str]], clock: Clock
+    ) -> None:
+        self.plugins = plugins
+        self._list_users = list_users
+        self._clock = clock
+        self._assigned: dict[str, AssignedVolume] = {}
+        self._states: dict[str, VolumeMountState] = {}
+        self._paths: dict[str, str] = {}
+        self._admitted_task_ids: set[str] = set()
+        self._busy_ids: set[str] = set()
+        self._is_restored = asyncio.Event()
+        self._has_assignments = asyncio.Event()
+        self._changed = Notifier()
+
+    async def run(self) -> None:
+        """Mount and unmount until cancelled. The end of a session interrupts no call."""
+        mounted = VolumeMountState(may_be_mounted=True)
+        self._states = dict.fromkeys(await self.plugins.restore(), mounted)
+        self._is_restored.set()
+        await self._has_assignments.wait()
+        async with asyncio.TaskGroup() as group:
+            while True:
+                for id_ in {*self._assigned, *self._states} - self._busy_ids:
+                    if self._choose_step(id_):
+                        self._busy_ids.add(id_)
+                        group.create_task(self._reconcile(id_), name=f"volume:{id_}")
+                await self._changed.wait()
+
+    async def use_session(self, dispatcher: DispatcherClient) -> None:
+        """Exchange publications and reports until cancelled; older managers refuse the calls."""
+        await self._is_restored.wait()
+        failures = 0
+        while True:
+            try:
+                await wait_first(self._receive(dispatcher), self._report(dispatcher))
+            except SkepError as error:
+                log.info("volumes.not_synced", error=error.message)
+            failures += 1
+            await self._clock.sleep(_BACKOFF.delay_s(failures, 0))
+
+    async def acquire(self, task: AssignedTask, container: TaskContainer) -> TaskContainer:
+        """Wait for a task's volumes, keep them until `release`, and add them to its container.
+
+        Errors:  Unavailable.
+        """
+        self._admitted_task_ids.add(task.ID)
+        paths = [await self._wait_for_mount(task.ID, volume) for volume in task.Volumes]
+        return with_published_paths(container, paths)
+
+    def release(self, task_id: str) -> None:
+        """Record that the agent will not start a task's container again."""
+        self._admitted_task_ids.discard(task_id)
+        self._changed.notify()
+
+    async def _wait_for_mount(self, task_id: str, wanted: VolumeAttachment) -> PublishedPath:
+        started_s = self._clock.now_s()
+        while True:
+            error = ""
+            if volume := next(
+                (v for v in self._assigned.values() if v.VolumeID == wanted.ID), None
+            ):
+                state = self._states.get(volume.ID, _ABSENT)
+                if may_start(volume, state, task_id):
+                    return PublishedPath(self._paths[volume.ID], not volume.AccessMode.MountVolume)
+                error = state.error or volume.ControllerErr
+            if self._clock.now_s() - started_s >= (_ERROR_TIMEOUT_S if error else _MOUNT_TIMEOUT_S):
+                reason = error or f"it was not attached within {_MOUNT_TIMEOUT_S:.0f} s"
+                raise Unavailable(f"cannot mount the cluster volume {wanted.Source}: {reason}")
+            await wait_first(self._changed.subscribe(), self._clock.sleep(_POLL_S))
+
+    async def _receive(self, dispatcher: DispatcherClient) -> None:
+        async for volumes in dispatcher.watch_volumes():
+            self._assigned = {volume.ID: volume for volume in volumes}
+            self._has_assignments.set()
+            self._changed.notify()
+
+    async def _report(self, dispatcher: DispatcherClient) -> None:
+        while True:
+            changed = self._changed.subscribe()
+            for volume in [*self._assigned.values()]:
+                users = self._list_users(volume.ID) if volume.EndedTaskIDs else ()
+                may_run = self._admitted_task_ids.union(users).__contains__
+                if report := build_report(volume, self._states.get(volume.ID, _ABSENT), may_run):
+                    await dispatcher.report_volume(report)
+            if any(volume.EndedTaskIDs for volume in self._assigned.values()):
+                await wait_first(changed, self._clock.sleep(_POLL_S))  # a container may exit
+            else:
+                await changed
+
+    def _choose_step(self, id_: str) -> VolumeStep | None:
+        return choose_step(self._assigned.get(id_), self._states.get(id_, _ABSENT))
+
+    async def _reconcile(self, id_: str) -> None:
+        failures = 0
+        while step := self._choose_step(id_):
+            try:
+                await (self._mount(id_) if step is VolumeStep.MOUNT else self._unmount(id_))
+                failures = 0
+            except SkepError as error:
+                log.warning("volume.call_failed", publication=id_, error=error.message)
+                message, failures = error.message[:MAX_ERROR_LENGTH], failures + 1
+                self._states[id_] = replace(self._states[id_], error=message)
+            self._changed.notify()
+            if failures:
+                await self._back_off(id_, step, failures)
+        self._busy_ids.remove(id_)
+
+    async def _back_off(self, id_: str, step: VolumeStep, failures: int) -> None:
+        await wait_first(
+            self._clock.sleep(_BACKOFF.delay_s(failures, 0)),
+            self._changed.wait_for(lambda: self._choose_step(id_) is not step),
+        )
+
+    async def _mount(self, id_: str) -> None:
+        volume = self._assigned[id_]
+        self._states[id_] = replace(self._states.get(id_, _ABSENT), may_be_mounted=True)
+        self._paths[id_] = await self.plugins.mount(volume)
+        ready_ids = frozenset(volume.TaskIDs)
+        self._states[id_] = VolumeMountState(may_be_mounted=True, ready_task_ids=ready_ids)
+
+    async def _unmount(self, id_: str) -> None:
+        if self._list_users(id_):  # such as one with --volumes-from
+            raise Conflict("a running container on the node still mounts the volume")
+        await self.plugins.unmount(id_)
+        del self._states[id_]
+        self._paths.pop(id_, None)

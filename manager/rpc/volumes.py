@@ -1,0 +1,43 @@
+"""The Volumes gRPC service: nodes follow their cluster volumes, and give them back."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+
+import msgspec
+
+from api.errors import InvalidArgument
+from api.types.cluster_volumes import VolumeReport
+from manager.rpc.auth import caller
+from manager.store.replicated_store import ReplicatedStore
+from process.lazy_imports import lazy_imports
+from protos.skep.v1.dispatcher_pb2 import ApiValue, VolumesReportResponse, VolumesWatchRequest
+from transport.server import ServerCall
+
+with lazy_imports():
+    from manager.volumes import node_feed
+
+
+class VolumesService:
+    """Serves each node only the publications on that node."""
+
+    def __init__(self, store: ReplicatedStore) -> None:
+        self._store = store
+
+    async def Watch(
+        self, request: VolumesWatchRequest, context: ServerCall
+    ) -> AsyncIterator[ApiValue]:
+        """Send the caller its publications after each change. Errors: Unavailable."""
+        async with aclosing(node_feed.watch_volumes(self._store, caller().node_id)) as feed:
+            async for volumes in feed:
+                yield ApiValue(version=1, msgpack=msgspec.msgpack.encode(volumes))
+
+    async def Report(self, request: ApiValue, context: ServerCall) -> VolumesReportResponse:
+        """Store the caller's report on a publication. Errors: InvalidArgument, Unavailable."""
+        try:
+            report = msgspec.msgpack.decode(request.msgpack, type=VolumeReport)
+        except msgspec.MsgspecError as error:
+            raise InvalidArgument(f"invalid report on a volume: {error}") from error
+        await node_feed.store_report(self._store, caller().node_id, report)
+        return VolumesReportResponse()

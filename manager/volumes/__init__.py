@@ -1,0 +1,19 @@
+"""Cluster volumes, which CSI plugins provide. A *publication* is a volume's tie to one node.
+
+    core/spec.py          validate a new volume, or an update
+    core/placement.py     choose and reserve a task's volumes, or explain why it waits
+    core/publications.py  the state machine of a publication
+    core/calls.py         choose and record the calls to the plugin's controller
+    core/assignments.py   describe a node's publications to that node
+    loop.py, plugin.py    make the calls, on the leader
+    node_feed.py          send nodes their publications, and store their reports
+    operations.py         create, list, inspect, update and remove
+
+Invariants:
+- The transaction that assigns a task also reserves its volumes.
+- Only the node or an operator ends a reservation. Neither a timeout nor a task's stored state does,
+  because containers outlive their daemon.
+- A call is replicated before it is made. Until it is answered or has expired, no other is made.
+
+The node's half is agent/volumes.
+"""

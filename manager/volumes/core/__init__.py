@@ -1,0 +1,1 @@
+"""Decisions about cluster volumes, without I/O."""

@@ -1,0 +1,96 @@
+"""The state machine of a publication.
+
+    reserve ──► pending-publish ── ControllerPublishVolume ──► published
+                       │                                           │
+                       └──── the node releases the last task ──────┤
+                                                                   ▼
+                                                        pending-node-unpublish
+                                                                   │ the node has unmounted it
+                                                                   ▼
+    (deleted) ◄── ControllerUnpublishVolume ───────── pending-controller-unpublish
+
+States only advance, and an id is never reused, so late or repeated reports do no harm.
+`abandon` skips the steps of a node that will not return.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from api.types.cluster_volumes import MAX_ERROR_LENGTH, PublishState, VolumeReport
+from manager.core.objects.node import Node
+from manager.core.objects.volume import Publication, Volume
+from manager.core.store.query import Rows
+
+
+def is_single_node(volume: Volume) -> bool:
+    """Return whether a volume may be published to only one node at a time."""
+    return volume.mode.Scope == "single" or volume.mode.Sharing == "none"
+
+
+def find_obstacle(volume: Volume, node_id: str, *, is_writer: bool) -> Publication | None:
+    """Return a publication that keeps a new task on this node from using the volume."""
+    sharing = volume.mode.Sharing
+    for publication in volume.publications.values():
+        is_here = publication.node_id == node_id
+        if (
+            sharing == "none"
+            or (sharing == "onewriter" and is_writer and any(publication.tasks.values()))
+            or (not publication.tasks if is_here else is_single_node(volume))
+        ):
+            return publication
+    return None
+
+
+def reserve(
+    volume: Volume, node_id: str, plugin_node_id: str, task_id: str, *, is_writer: bool
+) -> Volume:
+    """Return the volume with a new task, for which `find_obstacle` has found nothing."""
+    publication = volume.publications.get(node_id) or Publication(
+        id=f"{volume.id}-{task_id}", node_id=node_id, plugin_node_id=plugin_node_id
+    )
+    tasks = {**publication.tasks, task_id: is_writer or publication.tasks.get(task_id, False)}
+    return with_publication(volume, replace(publication, tasks=tasks))
+
+
+def apply_report(volume: Volume, node_id: str, report: VolumeReport) -> Volume:
+    """Return the volume after a node's report on its own publication."""
+    publication = volume.publications.get(node_id)
+    if publication is None or publication.id != report.ID:
+        return volume
+    tasks = {k: v for k, v in publication.tasks.items() if k not in report.ReleasedTaskIDs}
+    state = publication.state
+    if publication.tasks and not tasks:
+        state = PublishState.PENDING_NODE_UNPUBLISH
+    elif state is PublishState.PENDING_NODE_UNPUBLISH and report.IsUnmounted:
+        state = PublishState.PENDING_CONTROLLER_UNPUBLISH
+    error = report.Err[:MAX_ERROR_LENGTH]
+    return with_publication(
+        volume, replace(publication, tasks=tasks, state=state, node_error=error)
+    )
+
+
+def abandon(volume: Volume, nodes: Rows[Node], *, is_confirmed: bool) -> Volume:
+    """Give up the publications on nodes that were removed from the swarm.
+
+    Such a node may still run its containers. So an exclusive publication stays, unless an operator
+    has confirmed that the node is off.
+    """
+    for publication in volume.publications.values():
+        if publication.node_id not in nodes and (
+            is_confirmed or not _is_exclusive(volume, publication)
+        ):
+            state = PublishState.PENDING_CONTROLLER_UNPUBLISH
+            abandoned = replace(publication, tasks={}, state=state, node_error="")
+            volume = with_publication(volume, abandoned)
+    return volume
+
+
+def with_publication(volume: Volume, publication: Publication) -> Volume:
+    """Return the volume with a new or changed publication."""
+    return replace(volume, publications={**volume.publications, publication.node_id: publication})
+
+
+def _is_exclusive(volume: Volume, publication: Publication) -> bool:
+    has_only_writer = volume.mode.Sharing == "onewriter" and any(publication.tasks.values())
+    return is_single_node(volume) or has_only_writer

@@ -1,0 +1,89 @@
+"""Validate the spec of a new cluster volume, and its updates."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.cluster_errors import InvalidSpec
+from api.types.cluster_volumes import (
+    CapacityRange,
+    ClusterVolumeSpec,
+    VolumeAccessMode,
+    VolumeSecret,
+)
+from manager.core.secret_labels import check_volume_secret
+from manager.core.store.transaction import Transaction
+from manager.core.validate.names import quoted
+from manager.secrets.core.names import get_original_name
+
+_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,127}")  # CSI allows 128 bytes
+_SECRET_KEY: Final = re.compile(r"[a-zA-Z0-9_.-]+")
+_AVAILABILITIES: Final = ("active", "pause", "drain")
+_MAX_BYTES: Final = (1 << 63) - 1
+
+
+def check_name(noun: str, name: str) -> None:
+    """Reject an invalid name of a volume or a group. Errors: InvalidSpec."""
+    if not _NAME.fullmatch(name):
+        raise InvalidSpec(
+            f"invalid {noun} name {quoted(name)}: use 1 to 128 letters, digits, '_', '.' and '-', "
+            "and begin with a letter or a digit"
+        )
+
+
+def normalize_spec(spec: ClusterVolumeSpec) -> ClusterVolumeSpec:
+    """Return a valid spec with its defaults. Errors: InvalidSpec."""
+    if spec.Group:
+        check_name("group", spec.Group)
+    capacity = spec.CapacityRange or CapacityRange()
+    if not 0 <= capacity.RequiredBytes <= (capacity.LimitBytes or _MAX_BYTES) <= _MAX_BYTES:
+        raise InvalidSpec("the required bytes must be between 0 and the limit bytes")
+    mode = spec.AccessMode or VolumeAccessMode()
+    if mode.MountVolume and mode.BlockVolume:
+        raise InvalidSpec("a volume has the type mount or the type block, not both")
+    mode = replace(
+        mode,
+        Scope=_parse_choice("scope", mode.Scope, ("single", "multi")),
+        Sharing=_parse_choice("sharing", mode.Sharing, ("none", "readonly", "onewriter", "all")),
+    )
+    if not mode.MountVolume and not mode.BlockVolume:  # the CLI sends this for an unknown --type
+        raise InvalidSpec("a volume needs the type mount or the type block")
+    availability = _parse_choice("availability", spec.Availability, _AVAILABILITIES)
+    return replace(spec, AccessMode=mode, Availability=availability)
+
+
+def resolve_secrets(tx: Transaction, name: str, spec: ClusterVolumeSpec) -> ClusterVolumeSpec:
+    """Return the spec with its secrets' names, which survive rotations. Errors: InvalidSpec."""
+    resolved: dict[str, VolumeSecret] = {}
+    for reference in spec.Secrets:
+        key = reference.Key
+        if not _SECRET_KEY.fullmatch(key) or key in resolved:
+            raise InvalidSpec(f"invalid or repeated key {quoted(key)}: write --secret KEY=SECRET")
+        version = tx.secrets.get(reference.Secret) or tx.secrets.find(name=reference.Secret)
+        secret = tx.secrets.find(name=get_original_name(version)) if version else None
+        if secret is None or secret.is_internal:
+            raise InvalidSpec(f"secret not found: {quoted(reference.Secret)}")
+        check_volume_secret(name, secret)
+        resolved[key] = VolumeSecret(Key=key, Secret=secret.spec.Name)
+    return replace(spec, Secrets=[*resolved.values()])
+
+
+def apply_update(stored: ClusterVolumeSpec, sent: ClusterVolumeSpec) -> ClusterVolumeSpec:
+    """Return the spec after an update, which may omit any field. Errors: InvalidSpec."""
+    for name in stored.__struct_fields__:
+        value = getattr(sent, name)
+        if name != "Availability" and value and value != getattr(stored, name):
+            raise InvalidSpec(f"only a volume's Availability can be updated, not its {name}")
+    availability = sent.Availability or stored.Availability
+    return replace(
+        stored, Availability=_parse_choice("availability", availability, _AVAILABILITIES)
+    )
+
+
+def _parse_choice(noun: str, value: str, choices: tuple[str, ...]) -> str:
+    if value and value not in choices:
+        raise InvalidSpec(f"invalid {noun} {quoted(value)}: expected one of {', '.join(choices)}")
+    return value or choices[0]

@@ -1,0 +1,1 @@
+"""The parts of the Container Storage Interface that cluster volumes use."""
