@@ -66,6 +66,7 @@ def _prepare_paths(source: ConfigSource) -> None:
     for path in _SYSTEM_PATHS:
         Path(path).unlink(missing_ok=True)
     Path("/etc/skep").symlink_to(source.config_dir)
+    Path("/etc/docker").symlink_to(Path(source.config_dir).with_name("docker"))
     # Otherwise `-v /etc/app:/data` would create its source in the tmpfs, and lose the data.
     linux.mount(None, "/etc", None, linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY, None)
     # The symlink's target changes at each start, but containers record the socket's real path.
