@@ -33,7 +33,8 @@ class ManagerAttachments:
         except NotFound:
             return None
         ips = tuple(address.partition("/")[0] for address in attachment.addresses)
-        if not set(addresses) <= set(ips):
+        # Without addresses from the managers, this node assigns them.
+        if ips and not set(addresses) <= set(ips):
             raise StaticAddressUnsupported
         return AssignedAddresses(attachment.network.ID, ips)
 

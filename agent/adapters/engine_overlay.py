@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Sequence
 
+from api.node_networks import is_node_local
 from api.types.cluster_networks import ClusterNetwork
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
@@ -25,6 +26,10 @@ from engine.overlay.networks import put_overlay, remove_overlay
 from engine.overlay.record import build_overlay_record
 from engine.overlay.update import apply_update
 from engine.overlay.zero_weight import reset_zero_weight_connections
+from process.lazy_imports import lazy_imports
+
+with lazy_imports():
+    from engine.networks import swarm_scope
 
 _DRIVER = "overlay"
 
@@ -38,7 +43,7 @@ class EngineOverlay:
         self._lock = asyncio.Lock()
 
     def network_ids(self) -> set[str]:
-        """Return the ids of the overlay networks that the engine knows."""
+        """Return the ids of the swarm networks that the engine knows."""
         return {network.id for network in self._env.store.all() if network.scope == SWARM}
 
     def attachments(self) -> set[tuple[str, str]]:
@@ -57,13 +62,20 @@ class EngineOverlay:
         }
 
     async def put(self, network: ClusterNetwork, node_address: str) -> None:
-        """Create or update an overlay network; ignore other drivers. Errors: SkepError."""
+        """Create or update a swarm network; ignore predefined networks. Errors: SkepError."""
         if network.DriverState.Name == _DRIVER:
             await put_overlay(self._env, build_overlay_record(network, node_address))
+        elif is_node_local(network.Spec):
+            await swarm_scope.ensure_instance(self._env.networks, network)
 
     async def drop(self, network_id: str) -> bool:
         """Remove a network; return False if containers are still attached to it."""
         record = self._env.store.find(network_id)
+        if self._env.store.lock(network_id).locked():  # its instance is being created
+            return False
+        if record is not None and record.is_instance:
+            is_awaited = any(id_ == network_id for _, id_ in self._env.state.pending_grants)
+            return not is_awaited and await swarm_scope.remove_instance(self._env.networks, record)
         if record is not None and record.is_ingress:
             await self._leave_ingress(network_id)
         return await remove_overlay(self._env, network_id)

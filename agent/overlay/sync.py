@@ -21,6 +21,7 @@ from agent.overlay.gateway import GatewayMonitor, UpdateAcknowledger
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.overlay import OverlayDataPlane
 from api.errors import SkepError, Unavailable, Unsupported
+from api.node_networks import is_node_local
 from api.types.cluster_networks import ClusterNetwork
 from api.types.overlay import (
     AttachmentAddresses,
@@ -81,6 +82,7 @@ class OverlaySync:
         self._release_needed = asyncio.Event()
         self._session: tuple[DispatcherClient, str] | None = None
         self._attaches_in_flight = 0
+        self._awaiting_instance: set[tuple[str, str]] = set()
         self._no_attach_pending = asyncio.Event()
         self._no_attach_pending.set()
         self._attach_lock = asyncio.Lock()
@@ -157,6 +159,14 @@ class OverlaySync:
             self._attaches_in_flight -= 1
             if not self._attaches_in_flight:
                 self._no_attach_pending.set()
+        if is_node_local(attachment.network.Spec):
+            # Not counted as in flight, since other containers must not wait for a plugin.
+            key = container_id, attachment.network.ID
+            self._awaiting_instance.add(key)
+            try:
+                await self._put_until_unused(attachment.network)
+            finally:
+                self._awaiting_instance.discard(key)
         return attachment
 
     def on_detached(self) -> None:
@@ -164,7 +174,12 @@ class OverlaySync:
         self._release_needed.set()
 
     async def put(self, network: ClusterNetwork) -> None:
-        """Create a network that a task needs. Errors: SkepError."""
+        """Create an overlay network that a task needs. Errors: SkepError.
+
+        Other networks wait for `pin_networks`, so that a slow plugin delays only its own tasks.
+        """
+        if is_node_local(network.Spec):
+            return
         self._pending_removal.discard(network.ID)
         await self._data_plane.put(network, self._address())
 
@@ -181,15 +196,18 @@ class OverlaySync:
         self._pin_counts += network_ids
         try:
             for network in networks:
-                if (
-                    network.ID not in self._announced_ids
-                    and network.ID not in self._data_plane.network_ids()
-                ):
-                    self._pending_removal.add(network.ID)  # cancelled if the update arrives
-                await self._data_plane.put(network, self._address())
+                await self._put_until_unused(network)
             yield
         finally:
             self._pin_counts -= network_ids
+
+    async def _put_until_unused(self, network: ClusterNetwork) -> None:
+        if (
+            network.ID not in self._announced_ids
+            and network.ID not in self._data_plane.network_ids()
+        ):
+            self._pending_removal.add(network.ID)  # cancelled if the update arrives
+        await self._data_plane.put(network, self._address())
 
     def session_loops(
         self, dispatcher: DispatcherClient, session_id: str
@@ -247,6 +265,9 @@ class OverlaySync:
             self._pending_removal.add(update.network_id)
             return
         self._announced_ids.add(update.network_id)
+        if update.network is not None and is_node_local(update.network.Spec):
+            self._pending_removal.discard(update.network_id)
+            return  # it has no members or services, and so no further updates
         if update.network is not None:
             await self.put(update.network)
         await self._data_plane.apply(update, self._node_id())
@@ -314,7 +335,9 @@ class OverlaySync:
         await self._no_attach_pending.wait()
         self._release_needed.clear()
         try:
-            await dispatcher.keep_attachments(session_id, self._data_plane.attachments())
+            await dispatcher.keep_attachments(
+                session_id, self._data_plane.attachments() | self._awaiting_instance
+            )
         except BaseException:
             self._release_needed.set()
             raise

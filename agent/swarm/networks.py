@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import quote
 
 import msgspec
-from msgspec import UNSET
 from msgspec.structs import replace
 
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error, is_control_available
@@ -22,6 +21,7 @@ from api.access.principal import Principal
 from api.errors import Forbidden, NoSuchNetwork, Overloaded, SkepError
 from api.filters import Filters, passes_label_filters
 from api.http.principals import build_principal_headers
+from api.ids import new_id
 from api.labels import check_network_labels
 from api.node_networks import PREDEFINED_NETWORK_IDS
 from api.types.networks import (
@@ -32,7 +32,8 @@ from api.types.networks import (
 )
 from api.versions import CURRENT, format_version
 from engine.core.networks.network_filters import matches
-from engine.networks.create import NetworkExists, create
+from engine.core.networks.network_options import DRIVERS, find_unknown_options, parse_options
+from engine.networks.create import NetworkExists, create, names_plugin
 from engine.networks.env import NetworksEnv
 from engine.networks.inspect import inspect
 from engine.networks.list import list_networks
@@ -40,9 +41,13 @@ from engine.networks.prune import prune
 from engine.networks.record import LOCAL, SWARM, NetworkRecord
 from engine.networks.remove import remove
 from engine.overlay.env import OverlayEnv
+from process.lazy_imports import lazy_imports
 
 if TYPE_CHECKING:
     from engine.access.networks import NetworkGuard
+
+with lazy_imports():
+    from engine.networks import swarm_scope
 
 T = TypeVar("T")
 
@@ -121,7 +126,7 @@ async def inspect_node_network(
     can use them.
     Errors:  NoSuchNetwork, AmbiguousPrefix, AmbiguousRef.
     """
-    local_record = _find_local(env, ref)
+    local_record = await _find_local(env, ref)
     if local_record is not None and (
         scope in {"", LOCAL} or local_record.name in PREDEFINED_NETWORK_IDS
     ):
@@ -141,8 +146,12 @@ async def inspect_node_network(
             raise
         raise NoSuchNetwork(ref) from error
     record = env.engine.store.find(cluster_network.Id)
-    containers = (await inspect(env.engine, record.id)).Containers if record else {}
-    network = replace(cluster_network, Containers={} if containers is UNSET else containers)
+    network = replace(cluster_network, Containers={})
+    if record is not None:
+        on_node = await inspect(env.engine, record.id)
+        network = replace(network, Containers=on_node.Containers)
+        if record.is_instance and not network.IPAM.Config:  # each node has its own subnets
+            network = replace(on_node, Created=network.Created, Services=network.Services)
     return env.guard.hide_other_containers(network) if env.guard else network
 
 
@@ -168,18 +177,36 @@ async def create_node_network(
         record.name == request.Name for record in env.engine.store.all() if record.scope == LOCAL
     ):
         raise NetworkExists(request.Name)
+    warning = await _check_driver(env, request)
     response: NetworkCreateResponse = await _call_manager(
         env, "POST", "/networks/create", request, response_type=NetworkCreateResponse
     )
-    return response
+    return replace(response, Warning="; ".join(filter(None, (response.Warning, warning))))
+
+
+async def _check_driver(env: NodeNetworksEnv, request: NetworkCreateRequest) -> str:
+    """Reject a swarm network that no node could create; return a warning."""
+    driver, options = request.Driver, request.Options or {}
+    # The manager refuses plugins to restricted users, who must not learn which exist.
+    if driver not in {"", _OVERLAY} and env.guard is None and names_plugin(env.engine, request):
+        await (await env.engine.drivers.load_plugins(driver)).resolve_plugins(request)
+    if driver not in DRIVERS:
+        return ""
+    parse_options(driver, options, new_id(), 0, internal=request.Internal)
+    unknown_options = find_unknown_options(driver, options)
+    return f"options without effect: {', '.join(unknown_options)}" if unknown_options else ""
 
 
 async def remove_node_network(env: NodeNetworksEnv, ref: str) -> None:
     """Remove a local or swarm-scoped network. Errors: as for creating a network."""
-    local_record = _find_local(env, ref)
+    local_record = await _find_local(env, ref)
     if local_record is not None:
         if env.guard:
             env.guard.check_removal(local_record)
+        for other in env.engine.store.all():
+            # An instance outlives its last container by some seconds.
+            if other.is_instance and other.config_from == local_record.name:
+                await swarm_scope.remove_instance(env.engine, other)
         await remove(env.engine, local_record.id)
         return
     if not is_control_available(env.status()):
@@ -234,12 +261,15 @@ async def _has_swarm_network(env: NodeNetworksEnv, name: str) -> bool:
     return network.Name == name
 
 
-def _find_local(env: NodeNetworksEnv, ref: str) -> NetworkRecord | None:
+async def _find_local(env: NodeNetworksEnv, ref: str) -> NetworkRecord | None:
     """Return the local-scoped network with this name or id; None if there is none."""
     try:
         record = env.engine.store.get(ref)
     except NoSuchNetwork:
         return None
+    is_prefix = ref not in {record.id, record.name}
+    if is_prefix and await _has_swarm_network(dataclasses.replace(env, principal=None), ref):
+        return None  # a name, such as `db`, precedes the prefix of an id
     return record if record.scope == LOCAL else None
 
 

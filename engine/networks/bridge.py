@@ -218,7 +218,9 @@ def build_bridge_spec(network: NetworkRecord) -> BridgeSpec:
         for subnet in network.subnets
         if subnet.gateway and ip_network(subnet.subnet).version not in excluded_versions
     )
-    mac = mac_from_bytes(bytes.fromhex(network.id[:8]))
+    # The id of a swarm network is not hexadecimal.
+    seed = network.id.encode() if network.is_instance else bytes.fromhex(network.id[:8])
+    mac = mac_from_bytes(seed)
     return BridgeSpec(name=network.bridge, mac=mac, addresses=addresses, mtu=network.mtu)
 
 

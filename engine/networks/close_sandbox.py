@@ -60,4 +60,6 @@ async def _tear_down(env: NetworksEnv, record: SandboxRecord) -> None:
         cleanup.push_async_callback(env.store.delete_record, container_id)
         cleanup.push_async_callback(env.drivers.after_leave, record, record.endpoints)
         cleanup.push_async_callback(env.links.close_namespace, container_id, links)
+        if env.drivers.plugins:
+            cleanup.push_async_callback(env.drivers.plugins.return_links, record)
         cleanup.push_async_callback(env.firewall.unpublish, record.port_mappings)

@@ -70,7 +70,10 @@ def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> Networ
     name = _get_config_from(request)
     if not name:
         return request
-    config_network = next((network for network in env.store.all() if network.name == name), None)
+    config_network = next(
+        (network for network in env.store.all() if network.name == name and network.configuration),
+        None,
+    )
     if config_network is None or config_network.configuration is None:
         raise ConfigNetworkNotFound(name)
     ipam = request.IPAM or IPAM()
@@ -80,6 +83,7 @@ def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> Networ
         or request.Labels
         or ipam.Config
         or ipam.Options
+        or ipam.Driver not in {"", "default"}
     ):
         raise InvalidConfigNetwork(
             "user-specified configurations are not supported if the network depends on a "
@@ -103,7 +107,8 @@ def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> Networ
 def check_config_unused(env: NetworksEnv, record: NetworkRecord) -> None:
     """Fail if another network uses this config-only network. Errors: ConfigNetworkInUse."""
     is_config_only = record.configuration is not None
-    if is_config_only and any(network.config_from == record.name for network in env.store.all()):
+    networks = *env.store.all(), *env.store.pending.values()
+    if is_config_only and any(network.config_from == record.name for network in networks):
         raise ConfigNetworkInUse(record.name)
 
 

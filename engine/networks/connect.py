@@ -7,7 +7,8 @@ from contextlib import AsyncExitStack
 from api.errors import AmbiguousPrefix, Conflict, Forbidden, NoSuchNetwork
 from api.types.networks import EndpointSettings
 from engine.core.networks.network_options import choose_interface_names
-from engine.networks.endpoint import EndpointOwner, create_endpoint, release_endpoint
+from engine.networks.driver import EndpointOwner
+from engine.networks.endpoint import create_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
 from engine.networks.open_sandbox import to_sandbox, without_operational_data
@@ -65,13 +66,20 @@ async def connect(
         check_no_overlap(
             [*(env.store.get(endpoint.network_id) for endpoint in old_sandbox.endpoints), network]
         )
-        owner = EndpointOwner(container_id, old_sandbox.container_name, old_sandbox.hostname)
+        owner = EndpointOwner(
+            container_id,
+            old_sandbox.container_name,
+            old_sandbox.hostname,
+            old_sandbox.port_requests,
+            old_sandbox.exposed,
+        )
         used_names = [endpoint.name for endpoint in old_sandbox.endpoints]
         (name,) = choose_interface_names([(network.prefix, requested.DriverOpts or {})], used_names)
         endpoint = await create_endpoint(
-            env, network, owner, name, without_operational_data(requested)
+            env, network, owner, name, without_operational_data(requested), used_names
         )
         undo.callback(release_endpoint, env, endpoint)
+        require_sandbox(env, container_id)  # it may have closed while a plugin was answering
         new_sandbox = update_endpoints(env, old_sandbox, [*old_sandbox.endpoints, endpoint])
         new_mappings = [
             mapping for mapping in new_sandbox.port_mappings if not old_sandbox.port_mappings
@@ -91,6 +99,8 @@ async def connect(
         await env.links.attach(container_id, spec)
         undo.push_async_callback(apply_routes_and_ports, env, new_sandbox, old_sandbox)
         await apply_routes_and_ports(env, old_sandbox, new_sandbox)
+        if env.drivers.plugins:
+            undo.push_async_callback(env.drivers.plugins.sync_sandbox, old_sandbox)
         await env.drivers.sync_sandbox(new_sandbox)
         if not needs_resolver(old_sandbox):
             await open_resolver(env, new_sandbox)

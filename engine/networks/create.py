@@ -4,17 +4,22 @@ from __future__ import annotations
 
 from contextlib import AsyncExitStack
 
+from msgspec import Struct
 from msgspec.structs import replace
 
+from api.addresses import overlaps
 from api.errors import Conflict, Forbidden, InvalidArgument
 from api.ids import new_id
 from api.types.networks import NetworkCreateRequest, NetworkCreateResponse
-from engine.core.networks.network_options import NoSuchNetworkDriver, find_unknown_options
+from engine.core.networks.network_options import (
+    NetworkOptions,
+    find_unknown_options,
+)
 from engine.networks.config_only import build_config_only_record, merge_config_from
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import PREDEFINED_NAMES
-from engine.networks.record import NetworkRecord
-from engine.networks.subnets import choose_subnets
+from engine.networks.record import NetworkRecord, PoolRecord, SubnetRecord
+from engine.networks.subnets import PoolOverlaps, choose_subnets
 
 
 class NetworkExists(Conflict):
@@ -31,6 +36,14 @@ class ReservedNetworkName(Forbidden):
         super().__init__(f"operation is not permitted on predefined {name} network")
 
 
+class NetworkIdentity(Struct, frozen=True):
+    """The id and the owning stack of a new network; `is_instance` as in `NetworkRecord`."""
+
+    id: str
+    owner: str = ""
+    is_instance: bool = False
+
+
 async def create(
     env: NetworksEnv, request: NetworkCreateRequest, owner: str = ""
 ) -> NetworkCreateResponse:
@@ -41,27 +54,19 @@ async def create(
              errors of the driver.
     """
     _validate(request)
-    async with env.store.change_lock, AsyncExitStack() as undo:
-        if env.store.has_name(request.Name):
-            raise NetworkExists(request.Name)
-        if request.ConfigOnly:
-            record = build_config_only_record(env, request)
-        else:
-            record = await _build_record(env, merge_config_from(env, request))
-        record = replace(record, owner=owner)
-        driver = env.drivers.for_network(record)
-        undo.push_async_callback(env.store.drop, record)
-        await env.store.put(record)
-        prepared = await driver.prepare(record)
-        undo.push_async_callback(driver.remove, prepared)
-        if prepared != record:
-            await env.store.put(prepared)
-        undo.pop_all()
+    identity = NetworkIdentity(new_id(), owner)
+    _check_name(env, request, identity)
+    if request.ConfigOnly:
+        record = replace(build_config_only_record(env, request), owner=owner)
+        async with env.store.change_lock:
+            _check_name(env, request, identity)
+            await _install(env, record)
+    else:
+        record = await create_network(env, merge_config_from(env, request), identity)
     attributes = {"name": record.name, "type": record.driver}
     env.events.publish("network", "create", record.id, attributes, owner=record.stack)
-    unknown_options = (
-        [] if request.ConfigOnly else find_unknown_options(record.driver, record.options)
-    )
+    has_own_options = request.ConfigOnly or record.is_remote
+    unknown_options = [] if has_own_options else find_unknown_options(record.driver, record.options)
     warning = f"options without effect: {', '.join(unknown_options)}" if unknown_options else ""
     return NetworkCreateResponse(Id=record.id, Warning=warning)
 
@@ -73,27 +78,122 @@ def _validate(request: NetworkCreateRequest) -> None:
         raise ReservedNetworkName(request.Name)
     if request.Scope not in {"", "local"} or (request.Ingress and not request.ConfigOnly):
         raise InvalidArgument("only networks of this machine are supported")
-    if request.IPAM and request.IPAM.Driver not in {"", "default"}:
-        raise NoSuchNetworkDriver(request.IPAM.Driver)
 
 
-async def _build_record(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkRecord:
-    network_id = new_id()
+def names_plugin(env: NetworksEnv, request: NetworkCreateRequest) -> bool:
+    """Return whether a request names a network driver or IPAM driver that is not built in."""
+    return bool(get_ipam_driver(request)) or not env.drivers.is_built_in(request.Driver or "bridge")
+
+
+def get_ipam_driver(request: NetworkCreateRequest) -> str:
+    """Return the name of a request's IPAM driver; "" for the default."""
+    return request.IPAM.Driver if request.IPAM and request.IPAM.Driver != "default" else ""
+
+
+async def create_network(
+    env: NetworksEnv, request: NetworkCreateRequest, identity: NetworkIdentity
+) -> NetworkRecord:
+    """Create a network from a request that is merged with its configuration.
+
+    Plugins are called outside the store's lock, so that they cannot block other networks.
+    Errors:  as `create`.
+    """
+    async with AsyncExitStack() as undo:
+        pools: list[PoolRecord] = []
+        if names_plugin(env, request):
+            plugins = await env.drivers.load_plugins(get_ipam_driver(request) or request.Driver)
+            request = await plugins.resolve_plugins(request)
+            undo.push_async_callback(plugins.release_network, identity.id)
+            pools = await plugins.request_pools(request, identity.id)
+        async with env.store.change_lock:
+            _check_name(env, request, identity)
+            record = await _build_record(env, request, identity, pools)
+            if not record.is_remote:
+                await _install(env, record)
+        if record.is_remote:
+            await _install_remote(env, record)
+        undo.pop_all()
+    return record
+
+
+def _check_name(env: NetworksEnv, request: NetworkCreateRequest, identity: NetworkIdentity) -> None:
+    # Like an overlay, an instance is found by its id if a local network has its name.
+    if not identity.is_instance and env.store.has_name(request.Name):
+        raise NetworkExists(request.Name)
+
+
+async def _install(env: NetworksEnv, record: NetworkRecord) -> None:
+    """Store a network, and then set it up: after a crash, `restore` completes it."""
+    driver = env.drivers.for_network(record)
+    async with AsyncExitStack() as undo:
+        undo.push_async_callback(env.store.drop, record)
+        await env.store.put(record)
+        prepared = await driver.prepare(record)
+        undo.push_async_callback(driver.remove, prepared)
+        if prepared != record:
+            await env.store.put(prepared)
+        undo.pop_all()
+
+
+async def _install_remote(env: NetworksEnv, record: NetworkRecord) -> None:
+    """Create a network in its plugin, and then store it: after a crash, `restore` deletes it."""
+    async with AsyncExitStack() as undo:
+        env.store.pending[record.id] = record
+        try:
+            await env.drivers.for_network(record).prepare(record)
+            undo.push_async_callback(env.store.drop, record)
+            await env.store.put(record)
+        finally:
+            del env.store.pending[record.id]
+        undo.pop_all()
+
+
+def _select_subnets(env: NetworksEnv, pools: list[PoolRecord]) -> list[SubnetRecord]:
+    """Return the pools' subnets, except those of all addresses. Errors: PoolOverlaps."""
+    subnets = [pool.subnet for pool in pools if not pool.subnet.subnet.endswith("/0")]
+    if any(overlaps(subnet.subnet, env.store.list_used_subnets()) for subnet in subnets):
+        raise PoolOverlaps
+    return subnets
+
+
+async def _build_record(
+    env: NetworksEnv,
+    request: NetworkCreateRequest,
+    identity: NetworkIdentity,
+    pools: list[PoolRecord],
+) -> NetworkRecord:
     driver = request.Driver or "bridge"
+    is_remote = not env.drivers.is_built_in(driver)
     defaults = env.settings.current.default_network_opts.get(driver, {})
     options = {**defaults, **(request.Options or {})}
-    resolved_options = env.drivers.get(driver).resolve_options(
-        replace(request, Options=options), network_id
+    resolved_options = (
+        NetworkOptions()
+        if is_remote
+        else env.drivers.get(driver).resolve_options(replace(request, Options=options), identity.id)
     )
+    subnets = (
+        _select_subnets(env, pools)
+        if pools
+        else await choose_subnets(env, request, without_gateway=resolved_options.isolated)
+    )
+    if resolved_options.bridge and len(subnets) < len(pools):
+        raise InvalidArgument(
+            f"a bridge needs a subnet, but the IPAM driver {get_ipam_driver(request)} gives none"
+        )
     return NetworkRecord(
-        id=network_id,
+        id=identity.id,
+        owner=identity.owner,
+        is_instance=identity.is_instance,
+        is_remote=is_remote,
+        ipam_driver=get_ipam_driver(request),
+        pools=pools,
         name=request.Name,
         driver=driver,
         created_ns=env.events.now_ns(),
         bridge=resolved_options.bridge,
         parent=resolved_options.parent,
         mode=resolved_options.mode,
-        subnets=await choose_subnets(env, request, without_gateway=resolved_options.isolated),
+        subnets=subnets,
         ipv4=request.EnableIPv4 is not False,
         ipv6=bool(request.EnableIPv6),
         internal=request.Internal,

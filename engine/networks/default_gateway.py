@@ -37,6 +37,13 @@ def choose_gateways(pairs: Sequence[NetworkEndpoint]) -> DefaultGateways:
     return selected
 
 
+def has_default_route(endpoint: EndpointRecord) -> bool:
+    """Return whether an endpoint has a gateway, or its plugin's route to all addresses."""
+    routes = endpoint.join.routes if endpoint.join else ()
+    has_gateway = endpoint.settings.Gateway or endpoint.settings.IPv6Gateway
+    return bool(has_gateway) or any(subnet.endswith("/0") for subnet, _ in routes)
+
+
 class PortMappingEndpoint(Struct, frozen=True):
     """The container addresses that published ports forward to, with the network's options.
 

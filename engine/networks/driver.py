@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import NamedTuple, Protocol
 
+from msgspec import Struct
+
 from api.types.networks import EndpointSettings, NetworkCreateRequest
+from engine.core.networks.bindings import PortRequest
 from engine.core.networks.firewall import NetworkRules
 from engine.core.networks.network_options import NetworkOptions, NoSuchNetworkDriver
 from engine.networks.default_gateway import DefaultGateways
-from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
+from engine.networks.record import EndpointRecord, NetworkRecord, PoolRecord, SandboxRecord
 from engine.ports.network import LinkSpec
 
 
@@ -19,6 +22,16 @@ class DriverRules(NamedTuple):
 
     networks: Sequence[NetworkRules] = ()
     tunnel_ports: frozenset[int] = frozenset()
+
+
+class EndpointOwner(Struct, frozen=True):
+    """The container that an endpoint belongs to. Only plugins need its ports."""
+
+    container_id: str
+    name: str
+    hostname: str
+    port_requests: Sequence[PortRequest] = ()
+    exposed: Collection[str] = ()
 
 
 class NetworkDriver(Protocol):
@@ -133,3 +146,39 @@ class NetworkDriver(Protocol):
     async def shut_down(self) -> None:
         """Remove the driver's rules from the host, once no container runs. Errors: Internal."""
         return  # without a statement, type checkers treat the method as abstract
+
+
+class PluginDriver(NetworkDriver, Protocol):
+    """The driver of all networks with a network plugin or an IPAM driver of their own.
+
+    Its calls wait for plugins, so the caller must not hold the store's `change_lock`.
+    """
+
+    async def resolve_plugins(self, request: NetworkCreateRequest) -> NetworkCreateRequest:
+        """Return a request with its plugins' full names. Errors: NotFound, InvalidArgument."""
+        ...
+
+    async def request_pools(
+        self, request: NetworkCreateRequest, network_id: str
+    ) -> list[PoolRecord]:
+        """Request a new network's pools from its IPAM driver, IPv4 first."""
+        ...
+
+    async def release_network(self, network_id: str) -> None:
+        """Undo `prepare` and `request_pools`: at once, or when the plugins are back."""
+
+    async def create_endpoint(
+        self,
+        network: NetworkRecord,
+        owner: EndpointOwner,
+        endpoint: EndpointRecord,
+        taken_names: Collection[str],
+    ) -> EndpointRecord:
+        """Return an endpoint with its addresses and interface; roll back on failure."""
+        ...
+
+    def release_endpoint(self, endpoint: EndpointRecord) -> None:
+        """Undo `create_endpoint`, in the background."""
+
+    async def return_links(self, sandbox: SandboxRecord) -> None:
+        """Move the plugins' interfaces back to the host, before the namespace is deleted."""

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from api.types.networks import EndpointSettings
 from engine.core.networks.network_options import NoSuchNetworkDriver
-from engine.networks.driver import NetworkDriver
+from engine.networks.driver import NetworkDriver, PluginDriver
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 
 
@@ -16,6 +17,21 @@ class Drivers:
 
     def __init__(self) -> None:
         self._by_name: dict[str, NetworkDriver] = {}
+        self.create_plugin_driver: Callable[[], Awaitable[PluginDriver]] | None = None
+        self.plugins: PluginDriver | None = None
+        self._load_lock = asyncio.Lock()
+
+    async def load_plugins(self, name: str) -> PluginDriver:
+        """Return the driver for the plugin `name` and all others. Errors: NoSuchNetworkDriver."""
+        if self.create_plugin_driver is None:
+            raise NoSuchNetworkDriver(name)
+        async with self._load_lock:
+            self.plugins = self.plugins or await self.create_plugin_driver()
+        return self.plugins
+
+    def is_built_in(self, name: str) -> bool:
+        """Return whether a driver is registered, and so is not a plugin."""
+        return name in self._by_name
 
     def add(self, name: str, driver: NetworkDriver) -> None:
         """Register a driver."""
@@ -29,11 +45,11 @@ class Drivers:
 
     def for_network(self, network: NetworkRecord) -> NetworkDriver:
         """Return the driver of a network. Errors: NoSuchNetworkDriver."""
-        return self.get(network.driver)
+        return self.plugins if self.plugins and network.is_remote else self.get(network.driver)
 
     def all(self) -> list[NetworkDriver]:
         """Return the drivers in registration order."""
-        return list(self._by_name.values())
+        return [*self._by_name.values(), *([self.plugins] if self.plugins else ())]
 
     @asynccontextmanager
     async def reserve(

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
+from collections.abc import Collection
+
 from msgspec.structs import replace
 
-from api.addresses import AddressOutside, AddressTaken, SubnetFull
+from api.addresses import AddressOutside, AddressTaken, Subnet, SubnetFull
 from api.errors import Forbidden, InvalidArgument
 from api.ids import new_id
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
@@ -14,6 +15,7 @@ from engine.core.networks.network_options import parse_interface_name
 from engine.core.runtime.sysctls import endpoint_sysctls
 from engine.networks.addresses import find_address_in_subnet, release_addresses
 from engine.networks.dns_names import DEFAULT_BRIDGE, build_dns_names
+from engine.networks.driver import EndpointOwner
 from engine.networks.env import NetworksEnv
 from engine.networks.record import EndpointRecord, NetworkRecord
 
@@ -39,31 +41,28 @@ class AliasesUnsupported(InvalidArgument):
         super().__init__("network-scoped aliases are only supported for user-defined networks")
 
 
-class EndpointOwner(Struct, frozen=True):
-    """The container that an endpoint belongs to."""
-
-    container_id: str
-    name: str
-    hostname: str
-
-
 async def create_endpoint(
     env: NetworksEnv,
     network: NetworkRecord,
     owner: EndpointOwner,
     name: str,
     requested: EndpointSettings,
+    taken_names: Collection[str] = (),
 ) -> EndpointRecord:
     """Create an endpoint and allocate its addresses; `release_endpoint` releases them.
 
-    `name` is the interface's name in the container. If no address is free, this waits until closing
-    sandboxes have released their addresses.
+    `name` is the interface's name in the container; a plugin may choose another that is not among
+    `taken_names`. If no address is free, this waits until closing sandboxes have released theirs.
     Errors:  ConfigOnlyConnectRefused, StaticAddressForbidden, AddressTaken, AddressOutside,
              SubnetFull, InvalidArgument; errors of the network's driver.
     """
     while True:
         try:
-            return _try_create_endpoint(env, network, owner, name, requested)
+            endpoint = _build_endpoint(env, network, owner, name, requested)
+            if network.uses_plugins and (plugins := env.drivers.plugins):
+                return await plugins.create_endpoint(network, owner, endpoint, taken_names)
+            driver = env.drivers.for_network(network)
+            return replace(endpoint, settings=driver.assign_addresses(network, endpoint.settings))
         except (AddressTaken, SubnetFull):
             if not await env.store.wait_for_release():
                 raise
@@ -81,7 +80,9 @@ def check_endpoint_settings(
         parse_mac(requested.MacAddress)
     endpoint_sysctls(requested.DriverOpts or {}, network.prefix)
     parse_interface_name(requested.DriverOpts or {})
-    subnets = env.store.subnets(network.id)
+    subnets = [Subnet(pool.subnet.subnet) for pool in network.pools] or env.store.subnets(
+        network.id
+    )
     ipam = requested.IPAMConfig or EndpointIPAMConfig()
     for version, static_ip in ((4, ipam.IPv4Address), (6, ipam.IPv6Address)):
         if not static_ip:
@@ -98,6 +99,8 @@ def check_endpoint_settings(
 def release_endpoint(env: NetworksEnv, endpoint: EndpointRecord) -> None:
     """Release an endpoint's addresses, if they are in use."""
     release_addresses(env.store, endpoint.network_id, endpoint.settings)
+    if env.drivers.plugins:
+        env.drivers.plugins.release_endpoint(endpoint)
 
 
 def claim_endpoint(env: NetworksEnv, endpoint: EndpointRecord) -> None:
@@ -107,7 +110,7 @@ def claim_endpoint(env: NetworksEnv, endpoint: EndpointRecord) -> None:
             subnet.claim(address)
 
 
-def _try_create_endpoint(
+def _build_endpoint(
     env: NetworksEnv,
     network: NetworkRecord,
     owner: EndpointOwner,
@@ -116,9 +119,7 @@ def _try_create_endpoint(
 ) -> EndpointRecord:
     check_endpoint_settings(env, network, requested)
     driver = env.drivers.for_network(network)
-    settings = driver.assign_addresses(
-        network, replace(requested, NetworkID=network.id, EndpointID=new_id())
-    )
+    settings = replace(requested, NetworkID=network.id, EndpointID=new_id())
     names = build_dns_names(owner.container_id, owner.name, owner.hostname, requested.Aliases or [])
     return EndpointRecord(
         network_id=network.id,

@@ -16,8 +16,10 @@ from msgspec.structs import replace
 from api.errors import Internal
 from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.networks.create import NetworkExists, create
+from engine.networks.default_gateway import has_default_route
 from engine.networks.dns_names import GWBRIDGE
-from engine.networks.endpoint import EndpointOwner, create_endpoint
+from engine.networks.driver import EndpointOwner
+from engine.networks.endpoint import create_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.record import EndpointRecord, NetworkRecord
 
@@ -31,14 +33,19 @@ _OPTIONS = {
 }
 
 
-def needs_gwbridge(env: NetworksEnv, networks: Sequence[NetworkRecord]) -> bool:
-    """Return whether a container on these networks needs an endpoint on `docker_gwbridge`."""
-    driver_needs_gwbridge = [
-        env.drivers.for_network(network).needs_gwbridge
-        for network in networks
-        if not network.internal
-    ]
-    return bool(driver_needs_gwbridge) and all(driver_needs_gwbridge)
+def needs_gwbridge(
+    env: NetworksEnv, networks: Sequence[NetworkRecord], endpoints: Sequence[EndpointRecord]
+) -> bool:
+    """Return whether a container with these endpoints needs another on `docker_gwbridge`."""
+    is_needed = False
+    for network, endpoint in zip(networks, endpoints, strict=True):
+        if network.internal:
+            continue
+        if (endpoint.join or env.drivers.for_network(network)).needs_gwbridge:
+            is_needed = True
+        elif not network.uses_plugins or has_default_route(endpoint):
+            return False
+    return is_needed
 
 
 async def ensure_gwbridge(env: NetworksEnv) -> NetworkRecord:

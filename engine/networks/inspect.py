@@ -36,6 +36,7 @@ async def inspect(env: NetworksEnv, ref: str) -> Network:
 
 def to_network_summary(record: NetworkRecord) -> Network:
     """Convert a network record to the API type, without its containers."""
+    subnets = [pool.subnet for pool in record.pools] or record.subnets
     return Network(
         Name=record.name,
         Id=record.id,
@@ -46,8 +47,9 @@ def to_network_summary(record: NetworkRecord) -> Network:
         EnableIPv6=record.ipv6,
         IPAM=record.configuration
         or IPAM(
+            Driver=record.ipam_driver or "default",
             Options=record.ipam_options or None,
-            Config=[_to_ipam_config(subnet) for subnet in record.subnets],
+            Config=[_to_ipam_config(subnet) for subnet in subnets],
         ),
         ConfigOnly=record.configuration is not None,
         ConfigFrom=ConfigReference(record.config_from),

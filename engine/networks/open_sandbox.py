@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Coroutine
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from itertools import zip_longest
 from typing import Any
 
 import msgspec
@@ -21,7 +20,8 @@ from engine.networks.default_gateway import (
     choose_gateways,
     select_port_mapping_endpoint,
 )
-from engine.networks.endpoint import EndpointOwner, create_endpoint, release_endpoint
+from engine.networks.driver import EndpointOwner
+from engine.networks.endpoint import create_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
 from engine.networks.gateway_bridge import create_gwbridge_endpoint, ensure_gwbridge, needs_gwbridge
@@ -61,10 +61,10 @@ async def _open(
     if env.store.sandbox(request.container_id) is not None:
         await close_sandbox(env, request.container_id)
     async with env.store.lock(request.container_id), AsyncExitStack() as undo:
-        if request.needs_gwbridge or needs_gwbridge(env, networks):
-            networks.append(await ensure_gwbridge(env))
         check_no_overlap(networks)
-        endpoints = await _create_endpoints(env, request, networks, undo)
+        endpoints = await _create_endpoints(env, request, networks, port_requests, undo)
+        # Look them up again: a network may have been removed while a plugin was answering.
+        networks = [env.store.get(endpoint.network_id) for endpoint in endpoints]
         default_gateways = choose_gateways(list(zip(networks, endpoints, strict=True)))
         mappings = reserve_port_mappings(
             env, request.container_name, port_requests, default_gateways
@@ -138,25 +138,35 @@ async def _create_endpoints(
     env: NetworksEnv,
     request: SandboxRequest,
     networks: list[NetworkRecord],
+    port_requests: list[PortRequest],
     undo: AsyncExitStack,
 ) -> list[EndpointRecord]:
+    """Create the requested endpoints, and then one on `docker_gwbridge` if they need it."""
     endpoints: list[EndpointRecord] = []
-    owner = EndpointOwner(request.container_id, request.container_name, request.hostname)
-    # The last network may be `docker_gwbridge`, which the request does not name.
-    pairs = list(zip_longest(networks, request.endpoints.values()))
-    interface_names = choose_interface_names(
-        (network.prefix, (requested.DriverOpts if requested else None) or {})
-        for network, requested in pairs
+    owner = EndpointOwner(
+        request.container_id,
+        request.container_name,
+        request.hostname,
+        port_requests,
+        request.exposed,
     )
-    for (network, requested), name in zip(pairs, interface_names, strict=True):
-        if requested is not None:
-            endpoint = await create_endpoint(
-                env, network, owner, name, without_operational_data(requested)
-            )
-        else:
-            endpoint = await create_gwbridge_endpoint(env, network, owner, name)
+    pairs = list(zip(networks, request.endpoints.values(), strict=True))
+    names = choose_interface_names(
+        (network.prefix, requested.DriverOpts or {}) for network, requested in pairs
+    )
+    for index, (network, requested) in enumerate(pairs):
+        endpoint = await create_endpoint(
+            env, network, owner, names[index], without_operational_data(requested), names
+        )
         undo.callback(release_endpoint, env, endpoint)
+        names[index] = endpoint.name
         endpoints.append(endpoint)
+    if request.needs_gwbridge or needs_gwbridge(env, networks, endpoints):
+        gwbridge = await ensure_gwbridge(env)
+        check_no_overlap([*networks, gwbridge])
+        (name,) = choose_interface_names([(gwbridge.prefix, {})], names)
+        endpoints.append(await create_gwbridge_endpoint(env, gwbridge, owner, name))
+        undo.callback(release_endpoint, env, endpoints[-1])
     return endpoints
 
 
@@ -189,6 +199,8 @@ async def _set_up(
     host_link_names = [endpoint.link for endpoint in record.endpoints if endpoint.link]
     undo.push_async_callback(env.store.delete_record, container_id)
     undo.push_async_callback(env.links.close_namespace, container_id, host_link_names)
+    if env.drivers.plugins:
+        undo.push_async_callback(env.drivers.plugins.return_links, record)
     undo.push_async_callback(env.firewall.unpublish, record.port_mappings)
     await _run_concurrently(
         env.store.save(record),

@@ -85,7 +85,11 @@ def may_publish(env: NetworksEnv, refs: Iterable[str]) -> bool:
         network is None
         or (
             not network.internal
-            and (bool(network.bridge) or env.drivers.for_network(network).needs_gwbridge)
+            and (
+                bool(network.bridge)
+                or network.is_remote
+                or env.drivers.for_network(network).needs_gwbridge
+            )
         )
         for network in networks
     )

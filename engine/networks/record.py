@@ -27,6 +27,26 @@ class SubnetRecord(Struct, frozen=True, kw_only=True):
     is_chosen_by_user: bool = False
 
 
+class PoolRecord(Struct, frozen=True):
+    """An address pool of an IPAM plugin. Its subnet may be all addresses: 0.0.0.0/0."""
+
+    id: str
+    address_space: str
+    subnet: SubnetRecord
+
+
+class JoinRecord(Struct, frozen=True):
+    """The interface that a network plugin has made for an endpoint.
+
+    source:  its name on the host.
+    routes:  pairs of a subnet and its next hop, which is "" for a directly connected subnet.
+    """
+
+    source: str
+    routes: tuple[tuple[str, str], ...] = ()
+    needs_gwbridge: bool = False
+
+
 class OverlayRecord(Struct, frozen=True, kw_only=True):
     """The overlay part of a network: its VXLAN tunnels and their local endpoint.
 
@@ -43,7 +63,7 @@ class OverlayRecord(Struct, frozen=True, kw_only=True):
 class NetworkRecord(Struct, frozen=True, kw_only=True):
     """The stored configuration of a network.
 
-    driver:          bridge, macvlan, ipvlan, overlay, host or null.
+    driver:          bridge, macvlan, ipvlan, overlay, host, null, or a plugin.
     created_ns:      the creation time, in nanoseconds since the epoch.
     bridge:          the name of the bridge interface; "" for other drivers.
     mtu:             0 inherits the MTU of the parent interface.
@@ -53,6 +73,9 @@ class NetworkRecord(Struct, frozen=True, kw_only=True):
     routed, unprotected, isolated, inhibit_ipv4:  see `NetworkOptions`.
     configuration:   the IPAM template of a config-only network.
     config_from:     the name of the config-only network that this network was created from.
+    is_instance:     it is this node's instance of a swarm network that is not an overlay.
+    is_remote:       `driver` names a plugin.
+    ipam_driver:     "null" or an IPAM plugin, whose address pools are `pools`; "" for the default.
     """
 
     id: str
@@ -84,6 +107,15 @@ class NetworkRecord(Struct, frozen=True, kw_only=True):
     config_from: str = ""
     overlay: OverlayRecord | None = None
     owner: str = ""
+    is_instance: bool = False
+    is_remote: bool = False
+    ipam_driver: str = ""
+    pools: list[PoolRecord] = field(default_factory=list)
+
+    @property
+    def uses_plugins(self) -> bool:
+        """Whether `PluginDriver` creates the network's endpoints."""
+        return self.is_remote or bool(self.ipam_driver)
 
     @property
     def stack(self) -> str:
@@ -93,7 +125,7 @@ class NetworkRecord(Struct, frozen=True, kw_only=True):
     @property
     def scope(self) -> str:
         """The network's scope: "local" or "swarm"."""
-        return LOCAL if self.overlay is None else SWARM
+        return LOCAL if self.overlay is None and not self.is_instance else SWARM
 
     @property
     def is_ingress(self) -> bool:
@@ -114,6 +146,7 @@ class EndpointRecord(Struct, frozen=True, kw_only=True):
     name: str
     settings: EndpointSettings
     is_hidden: bool = False
+    join: JoinRecord | None = None
 
     @property
     def addresses(self) -> tuple[str, ...]:

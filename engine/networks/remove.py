@@ -33,14 +33,18 @@ async def remove(env: NetworksEnv, ref: str) -> None:
     Errors:  NoSuchNetwork, AmbiguousPrefix, PredefinedNetworkNotRemovable, ConfigNetworkInUse,
              NetworkInUse, Internal.
     """
-    async with env.store.change_lock:
+    async with AsyncExitStack() as after_unlock, env.store.change_lock:
         record = env.store.get(ref)
         if record.name in PREDEFINED_NAMES:
             raise PredefinedNetworkNotRemovable(record.name)
         check_config_unused(env, record)
         if env.store.sandboxes_on(record.id):
             raise NetworkInUse(record.name, record.id)
+        if record.uses_plugins and env.drivers.plugins:
+            after_unlock.push_async_callback(env.drivers.plugins.release_network, record.id)
         await _delete(env, record)
+    if record.is_instance:  # the swarm's network still exists
+        return
     attributes = {"name": record.name, "type": record.driver}
     env.events.publish("network", "destroy", record.id, attributes, owner=record.stack)
 

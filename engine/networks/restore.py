@@ -47,6 +47,9 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
     live_sandboxes = [_without_unknown_networks(env, record) for record in live_sandboxes]
     for record in live_sandboxes:
         env.store.register(record)
+    await _load_plugins(
+        env, [record for record in sandboxes if record.container_id not in live_ids]
+    )
     await _remove_orphaned_namespaces(env, live_sandboxes)
     driver_rules = [await driver.restore(live_sandboxes) for driver in env.drivers.all()]
     for record in live_sandboxes:
@@ -59,6 +62,14 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
         [mapping for record in live_sandboxes for mapping in record.port_mappings],
         {port for result in driver_rules for port in result.tunnel_ports},
     )
+
+
+async def _load_plugins(env: NetworksEnv, dead_sandboxes: Collection[SandboxRecord]) -> None:
+    """Load the driver of plugins if it has work, and return exited containers' interfaces."""
+    if await env.store.has_plugin_state():
+        plugins = await env.drivers.load_plugins("")
+        for record in dead_sandboxes:
+            await plugins.return_links(record)
 
 
 async def _delete_record(env: NetworksEnv, container_id: str) -> None:

@@ -34,6 +34,8 @@ class NetworkStore:
         self._closing_count = 0
         self._last_ephemeral_port = 0
         self.change_lock = asyncio.Lock()
+        # New networks that wait for their plugin, by id. Their names and subnets are taken.
+        self.pending: dict[str, NetworkRecord] = {}
         self.dns = DnsDirectory()
         self._dns_views: dict[str, DnsView] = {}
 
@@ -54,7 +56,7 @@ class NetworkStore:
 
     def has_name(self, name: str) -> bool:
         """Return whether a network of this name exists."""
-        return name in self._ids_by_name
+        return name in self._ids_by_name or any(name == new.name for new in self.pending.values())
 
     def reference(self, record: NetworkRecord) -> str:
         """Return a unique reference to a network: its name, or its id if the name is taken."""
@@ -94,6 +96,17 @@ class NetworkStore:
     def subnets(self, network_id: str) -> list[Subnet]:
         """Return a network's subnets with their free addresses, IPv4 first."""
         return self._subnets.get(network_id, [])
+
+    def list_used_subnets(self) -> list[str]:
+        """Return the subnets of all networks, in CIDR form."""
+        networks = *self._networks.values(), *self.pending.values()
+        return [subnet.subnet for network in networks for subnet in network.subnets]
+
+    async def has_plugin_state(self) -> bool:
+        """Return whether a network uses a plugin, or a plugin still has something to release."""
+        return any(network.uses_plugins for network in self._networks.values()) or bool(
+            await self._records.load("network undo")
+        )
 
     def sandbox(self, container_id: str) -> SandboxRecord | None:
         """Return the sandbox of a container, None if it has none."""
@@ -154,7 +167,7 @@ class NetworkStore:
         return self._last_ephemeral_port
 
     def lock(self, container_id: str) -> asyncio.Lock:
-        """Return the lock that serializes changes to a container's sandbox."""
+        """Return the lock that serializes changes to a container's sandbox, or to an instance."""
         return self._locks.setdefault(container_id, asyncio.Lock())
 
     def begin_close(self) -> None:

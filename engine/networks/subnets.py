@@ -33,7 +33,7 @@ class InvalidPool(InvalidArgument):
 
 def check_pools(request: NetworkCreateRequest) -> None:
     """Reject invalid pools, without checking whether they are free. Errors: InvalidPool."""
-    versions = _get_enabled_ip_versions(request)
+    versions = get_enabled_ip_versions(request)
     for pool in (request.IPAM or IPAM()).Config or []:
         if pool.Subnet:
             _parse_pool(pool, versions)
@@ -47,8 +47,8 @@ async def choose_subnets(
     For the IP versions in `without_gateway`, no gateway address is reserved unless it is requested.
     Errors:  InvalidPool, PoolOverlaps, PoolsExhausted.
     """
-    versions = _get_enabled_ip_versions(request)
-    used = [subnet.subnet for network in env.store.all() for subnet in network.subnets]
+    versions = get_enabled_ip_versions(request)
+    used = env.store.list_used_subnets()
     subnets = []
     subnets_with_explicit_gateway: set[str] = set()
     for pool in (request.IPAM or IPAM()).Config or []:
@@ -74,7 +74,8 @@ async def choose_subnets(
     return sorted(subnets, key=lambda subnet: ip_network(subnet.subnet).version)
 
 
-def _get_enabled_ip_versions(request: NetworkCreateRequest) -> set[int]:
+def get_enabled_ip_versions(request: NetworkCreateRequest) -> set[int]:
+    """Return the IP versions of a new network. Errors: InvalidArgument."""
     versions = {
         *([4] if request.EnableIPv4 is not False else []),
         *([6] if request.EnableIPv6 else []),

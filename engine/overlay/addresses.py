@@ -1,4 +1,4 @@
-"""Reserve and release the addresses of standalone containers on overlay networks.
+"""Reserve and release the addresses of standalone containers on swarm networks.
 
 The managers assign these addresses. A grant is their response to an attachment request. Calling
 `attachments.release_unused()` makes the agent release every grant that no sandbox uses.
@@ -16,7 +16,7 @@ from api.addresses import parse_ip
 from api.errors import AmbiguousPrefix, InvalidArgument, NoSuchNetwork, Unavailable, Unsupported
 from api.ids import short_id
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
-from engine.networks.record import EndpointRecord, NetworkRecord
+from engine.networks.record import SWARM, EndpointRecord, NetworkRecord
 from engine.overlay.env import OverlayEnv
 from engine.ports.attachments import AssignedAddresses
 
@@ -55,7 +55,7 @@ async def reserve_addresses(
     """
     state = env.state
     if container_id in state.preallocated or not any(
-        _may_be_overlay(env, ref) for ref in requested
+        _may_be_swarm_scoped(env, ref) for ref in requested
     ):
         yield requested
         return
@@ -69,7 +69,11 @@ async def reserve_addresses(
                 continue
             grants.add((container_id, grant.network_id))
             state.pending_grants |= grants
-            reserved[grant.network_id] = replace(settings, IPAMConfig=_to_ipam_config(grant))
+            reserved[grant.network_id] = (
+                replace(settings, IPAMConfig=_to_ipam_config(grant))
+                if grant.addresses
+                else settings
+            )
         yield reserved
     except BaseException:
         state.attachments.release_unused()
@@ -88,13 +92,11 @@ def release_addresses(
     if container_id in env.state.preallocated:
         return
     networks = [env.store.find(endpoint.network_id) for endpoint in endpoints]
-    overlay_ids = {
-        network.id for network in networks if network is not None and network.overlay is not None
+    swarm_ids = {
+        network.id for network in networks if network is not None and network.scope == SWARM
     }
     # Pending grants are released by `reserve_addresses` when its context exits.
-    if any(
-        (container_id, network_id) not in env.state.pending_grants for network_id in overlay_ids
-    ):
+    if any((container_id, network_id) not in env.state.pending_grants for network_id in swarm_ids):
         env.state.attachments.release_unused()
 
 
@@ -109,7 +111,7 @@ def _list_attachments(env: OverlayEnv, container_id: str) -> set[tuple[str, str]
 async def _attach(
     env: OverlayEnv, container_id: str, names: Sequence[str], ref: str, settings: EndpointSettings
 ) -> AssignedAddresses | None:
-    if not _may_be_overlay(env, ref):
+    if not _may_be_swarm_scoped(env, ref):
         return None
     network = _find_network(env, ref)
     all_names = [*names[:1], *(settings.Aliases or []), short_id(container_id), *names[1:]]
@@ -140,9 +142,9 @@ def _parse_static_addresses(settings: EndpointSettings) -> list[str]:
     return addresses
 
 
-def _may_be_overlay(env: OverlayEnv, ref: str) -> bool:
+def _may_be_swarm_scoped(env: OverlayEnv, ref: str) -> bool:
     network = _find_network(env, ref)
-    return network is None or network.overlay is not None
+    return network is None or network.scope == SWARM
 
 
 def _find_network(env: OverlayEnv, ref: str) -> NetworkRecord | None:

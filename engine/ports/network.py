@@ -21,15 +21,18 @@ class LinkSpec:
     """The specification of a network interface (link) inside a container's namespace.
 
     name:              the interface name inside the namespace.
-    kind:              "veth", "macvlan" or "ipvlan".
+    kind:              "veth", "macvlan", "ipvlan", or "moved" for the host's interface `parent`,
+                       which moves into the namespace, and back when it is removed.
     host_name, bridge: for a veth, the name of its host end and the bridge to attach that end to.
     bridge_namespace:  the path of the overlay namespace that contains the bridge, which forwards by
                        static FDB entries only; "" for a bridge on the host.
     parent, mode:      for macvlan and ipvlan, the parent interface and the mode.
+    plugin:            the plugin that has created a moved interface.
     mtu:               0 inherits the parent's MTU.
     addresses:         in CIDR form. IPv6 is disabled on the link if it has no IPv6 address.
     gateways:          the default gateways, without prefix length.
     onlink_subnets:    additional directly connected subnets, in CIDR form.
+    routes:            pairs of a subnet and its next hop.
     is_isolated:       blocks traffic to other isolated ports of the bridge.
     group:             the interface group of the host end, 0 for none.
     sysctls:           pairs of (path under /proc/sys, value).
@@ -47,8 +50,10 @@ class LinkSpec:
     kind: str = "veth"
     parent: str = ""
     mode: str = ""
+    plugin: str = ""
     bridge_namespace: str = ""
     onlink_subnets: tuple[str, ...] = ()
+    routes: tuple[tuple[str, str], ...] = ()
     sysctls: tuple[tuple[str, str], ...] = ()
 
 

@@ -117,8 +117,9 @@ async def prune_attachments(
 
 def _check_addresses(network: Network, addresses: Sequence[str]) -> None:
     """Reject addresses outside the network's subnets. Errors: AddressOutside, InvalidArgument."""
-    pools = network.ipam.Configs if network.ipam is not None else []
-    subnets = [Subnet(pool.Subnet) for pool in pools]
+    if network.ipam is None:  # the node assigns the addresses
+        return
+    subnets = [Subnet(pool.Subnet) for pool in network.ipam.Configs]
     for address in addresses:
         same_family = [subnet for subnet in subnets if get_ip_version(address) == subnet.version]
         if not any(subnet.is_assignable(address) for subnet in same_family):

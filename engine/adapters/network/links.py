@@ -23,7 +23,11 @@ from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.network.user_namespace import create_namespaces
 from engine.adapters.own_thread import run_in_new_thread
 from engine.ports.network import BridgeSpec, DefaultRoute, LinkSpec, UserNamespace
+from process.lazy_imports import lazy_imports
 from process.tasks import finish_in_thread
+
+with lazy_imports():
+    from engine.adapters.network import moved_links
 
 T = TypeVar("T")
 
@@ -86,6 +90,8 @@ class KernelLinks:
         """Remove one link from an open namespace, if it exists. Errors: Internal."""
         if link.kind == "veth" and not link.bridge_namespace:
             await self.delete_host_link(link.host_name)
+        elif link.kind == "moved":
+            await self._run(lambda: moved_links.move_out(self._directory / key, link))
         else:
             await self._run(lambda: _delete_in_namespace(self._directory / key, link.name))
 
@@ -203,7 +209,7 @@ class KernelLinks:
                 finally:
                     sandbox_socket.close()
         except BaseException:
-            for name in created_names:
+            for name in filter(None, created_names):
                 delete_link(self._host, name)
             self._unmount(key)
             raise
@@ -215,10 +221,8 @@ class KernelLinks:
             try:
                 self._create_link(path, sandbox_socket, link)
             except BaseException:
-                delete_link(
-                    sandbox_socket if link.bridge_namespace else self._host,
-                    _get_name_to_delete(link),
-                )
+                if name := _get_name_to_delete(link):
+                    delete_link(sandbox_socket if link.bridge_namespace else self._host, name)
                 raise
             finally:
                 sandbox_socket.close()
@@ -227,6 +231,8 @@ class KernelLinks:
         """Create a link and configure its container end. The thread must be in the namespace."""
         if link.kind == "veth":
             self._create_veth(path, link)
+        elif link.kind == "moved":
+            moved_links.move_in(self._host, path, link)
         else:
             create_subinterface(self._host, path, link)
         self._configure_link(sandbox_socket, link)
@@ -263,6 +269,7 @@ class KernelLinks:
             netlink.set_up(index),
             *(netlink.add_address(index, address) for address in link.addresses),
             *(netlink.add_onlink_route(index, subnet) for subnet in link.onlink_subnets),
+            *(netlink.add_route(index, subnet, next_hop) for subnet, next_hop in link.routes),
             *(netlink.add_default_route(index, gateway) for gateway in link.gateways),
         )
 

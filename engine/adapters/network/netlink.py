@@ -202,6 +202,17 @@ def set_master(name: str, bridge_index: int) -> NetlinkMessage:
     return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
 
 
+def move_link(index: int, name: str, mac: str, namespace_fd: int) -> NetlinkMessage:
+    """Move an interface to a namespace, which sets it down, and rename it. `mac` is optional."""
+    body = (
+        IFINFOMSG.pack(0, 0, index, 0, 0)
+        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        + (pack_attribute(_IFLA_ADDRESS, pack_mac(mac)) if mac else b"")
+        + pack_attribute(_IFLA_NET_NS_FD, pack_u32(namespace_fd))
+    )
+    return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
+
+
 def delete_link(name: str) -> NetlinkMessage:
     """Delete an interface. Deleting a veth removes both ends."""
     body = IFINFOMSG.pack(0, 0, 0, 0, 0) + pack_attribute(_IFLA_IFNAME, pack_string(name))
@@ -249,6 +260,22 @@ def add_onlink_route(index: int, subnet: str) -> NetlinkMessage:
     body = (
         header
         + pack_attribute(_RTA_DST, address.packed)
+        + pack_attribute(_RTA_OIF, pack_u32(index))
+    )
+    return NetlinkMessage(NEW_ROUTE, _CREATE_FLAGS, body)
+
+
+def add_route(index: int, subnet: str, next_hop: str) -> NetlinkMessage:
+    """Add a route to a subnet, in CIDR form, through a router on this interface."""
+    network = ip_network(subnet)
+    header = struct.pack(
+        "=BBBBBBBBI", _get_family(next_hop), network.prefixlen, 0, 0, _TABLE_MAIN, _PROTOCOL_BOOT,
+        0, _TYPE_UNICAST, 0,
+    )  # fmt: skip
+    body = (
+        header
+        + pack_attribute(_RTA_DST, network.network_address.packed)
+        + pack_attribute(_RTA_GATEWAY, ip_address(next_hop).packed)
         + pack_attribute(_RTA_OIF, pack_u32(index))
     )
     return NetlinkMessage(NEW_ROUTE, _CREATE_FLAGS, body)

@@ -57,8 +57,9 @@ class UnsupportedNetworkOption(Unsupported):
 class NoSuchNetworkDriver(NotFound):
     """The driver is neither built in nor a plugin."""
 
-    def __init__(self, driver: str) -> None:
-        super().__init__(f'could not find network driver "{driver}": plugin "{driver}" not found')
+    def __init__(self, driver: str, reason: str = "") -> None:
+        reason = reason or f'plugin "{driver}" not found'
+        super().__init__(f'could not find network driver "{driver}": {reason}')
 
 
 class NetworkOptions(Struct, frozen=True, kw_only=True):

@@ -5,15 +5,17 @@ from __future__ import annotations
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.cluster_errors import NameConflict, Unimplemented
+from api.cluster_errors import NameConflict
 from api.errors import Conflict, InvalidArgument
 from api.ids import new_object_id
 from api.labels import check_network_labels
+from api.node_networks import is_node_local
 from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from api.types.networks import IPAMConfig, NetworkCreateRequest, NetworkCreateResponse
 from api.types.objects import Driver
 from manager.cluster.env import ClusterEnv
 from manager.core.allocator.networks import allocate_network, has_ipv4, record_last_allocated
+from manager.core.features import NODE_LOCAL_DRIVERS, FeatureUnavailable
 from manager.core.objects.network import Network
 from manager.core.store.transaction import Transaction
 from manager.core.validate.networks import check_network_spec
@@ -46,8 +48,7 @@ async def create_network(env: ClusterEnv, request: NetworkCreateRequest) -> Netw
     """Create a network, and allocate its subnets and VXLAN ids (VNIs).
 
     Errors:  InvalidSpec, InternalLabel, Ipv4Required, NetworkNameTaken, IngressExists;
-             SubnetOverlaps, PoolsExhausted, VnisExhausted, VniTaken; Unimplemented for drivers
-             other than overlay.
+             SubnetOverlaps, PoolsExhausted, VnisExhausted, VniTaken; FeatureUnavailable.
     """
     spec, warning = parse_network_request(request)
     network = Network(id=new_object_id(), spec=spec)
@@ -57,13 +58,13 @@ async def create_network(env: ClusterEnv, request: NetworkCreateRequest) -> Netw
 
 def parse_network_request(request: NetworkCreateRequest) -> tuple[NetworkSpec, str]:
     """Validate a create request; return its spec and a warning. Errors: as `create_network`."""
-    if request.ConfigFrom is not None and request.ConfigFrom.Network:
-        raise Unimplemented(
-            f"config-from {request.ConfigFrom.Network}: a network of the swarm cannot take its "
-            "configuration from one of the nodes"
-        )
     spec = request_to_spec(request)
-    check_network_spec(spec)
+    check_network_spec(replace(spec, Scope=request.Scope))
+    pools = request.IPAM.Config if request.IPAM is not None else None
+    if is_node_local(spec) and any(pool.AuxiliaryAddresses for pool in pools or ()):
+        raise InvalidArgument(
+            "a swarm network cannot have auxiliary addresses: use --ip-range or --config-from"
+        )
     if request.EnableIPv4 is False and has_ipv4(spec):
         raise Ipv4Required
     return spec, check_network_labels(request)
@@ -72,6 +73,8 @@ def parse_network_request(request: NetworkCreateRequest) -> tuple[NetworkSpec, s
 def add_network(tx: Transaction, network: Network) -> None:
     """Create a network in a transaction. Errors: as `create_network`."""
     spec = network.spec
+    if is_node_local(spec) and tx.schema < NODE_LOCAL_DRIVERS.schema:
+        raise FeatureUnavailable(NODE_LOCAL_DRIVERS)
     if any(spec.Name == other.spec.Name for other in tx.networks):
         raise NetworkNameTaken(spec.Name)
     if spec.Ingress:
@@ -109,6 +112,9 @@ def request_to_spec(request: NetworkCreateRequest) -> NetworkSpec:
         Attachable=request.Attachable,
         Ingress=request.Ingress,
         IPAMOptions=ipam,
+        ConfigFrom=request.ConfigFrom
+        if request.ConfigFrom and request.ConfigFrom.Network
+        else None,
         Scope=request.Scope or "swarm",
     )
 

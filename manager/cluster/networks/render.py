@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import UNSET
 
-from api.types.networks import IPAM, IPAMConfig
+from api.types.networks import IPAM, ConfigReference, IPAMConfig
 from api.types.networks import Network as ApiNetwork
 from manager.core.objects.network import Network
 from process.times import to_api_time
@@ -12,7 +12,7 @@ from process.times import to_api_time
 
 def to_api(network: Network) -> ApiNetwork:
     """Return a network in its API form, without the `Containers` field."""
-    spec, ipam = network.spec, network.ipam
+    spec, ipam = network.spec, network.ipam or network.spec.IPAMOptions
     driver = ipam.Driver if ipam is not None else None
     return ApiNetwork(
         Name=spec.Name,
@@ -36,6 +36,7 @@ def to_api(network: Network) -> ApiNetwork:
         Internal=spec.Internal,
         Attachable=spec.Attachable,
         Ingress=spec.Ingress,
+        ConfigFrom=spec.ConfigFrom or ConfigReference(),
         Options=network.driver_state.Options,
         Labels=spec.Labels,
     )

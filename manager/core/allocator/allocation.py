@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from api.cluster_errors import FailedPrecondition
+from api.node_networks import is_node_local
 from api.types.cluster_networks import Endpoint, NetworkAttachmentConfig
 from api.types.gateway import gateway_id
 from api.types.tasks import TaskState
@@ -60,13 +61,17 @@ class Allocation:
         self.ports = PortAllocator()
         self.addresses = AddressAllocator()
         self.ingress_id = ""
+        self._node_local_ids: set[str] = set()
 
     def record_network(self, network: Network, *, is_deleted: bool = False) -> None:
         """Record a new or removed network."""
         if is_deleted:
             self.addresses.remove_network(network.id)
+            self._node_local_ids.discard(network.id)
         else:
             self.addresses.add_network(network)
+            if is_node_local(network.spec):
+                self._node_local_ids.add(network.id)
         if network.spec.Ingress and (not is_deleted or self.ingress_id == network.id):
             self.ingress_id = "" if is_deleted else network.id
 
@@ -108,7 +113,9 @@ class Allocation:
         """Return whether the service has all allocations that its spec needs."""
         if is_on_ingress(service.spec) and not self.ingress_id:
             return False
-        return has_allocated_ports(service) and has_vips(service, self.ingress_id)
+        return has_allocated_ports(service) and has_vips(
+            service, self.ingress_id, self._node_local_ids
+        )
 
     def plan_service(self, service: Service) -> Endpoint:
         """Allocate the ports and addresses in a service's spec; return its endpoint.
@@ -118,7 +125,7 @@ class Allocation:
         if is_on_ingress(service.spec) and not self.ingress_id:
             raise IngressMissing
         endpoint = allocate_endpoint(service, self.ports)
-        vips = allocate_vips(service, self.ingress_id, self.addresses)
+        vips = allocate_vips(service, self.ingress_id, self.addresses, self._node_local_ids)
         self.ports.reserve(service, endpoint)
         self.addresses.reserve(service.id, vips_by_network(vips))
         return replace(endpoint, VirtualIPs=vips)

@@ -56,7 +56,11 @@ def allocate_network(
     """
     driver = network.spec.DriverConfiguration or Driver(Name=OVERLAY)
     if (driver.Name or OVERLAY) != OVERLAY:
-        return replace(network, driver_state=driver, ipam=network.spec.IPAMOptions)
+        if not _needs_cluster_addresses(network.spec, driver.Name):
+            return replace(network, driver_state=driver)
+        subnets = _allocate_subnets(network, other_networks, cluster)
+        ipam = IPAMOptions(Driver=Driver(Name="default"), Configs=subnets)
+        return replace(network, driver_state=driver, ipam=ipam)
     configs = _allocate_subnets(network, other_networks, cluster)
     requested_vnis = parse_vnis(driver.Options.get(VNI_OPTION, ""))
     vnis = allocate_vnis(len(configs), requested_vnis, other_networks, cluster.last_allocated.vni)
@@ -73,6 +77,21 @@ def allocate_network(
         driver_state=build_driver_state(OVERLAY, {**driver.Options, **port_options}, vnis),
         ipam=IPAMOptions(Driver=ipam_driver, Configs=configs),
     )
+
+
+def has_default_ipam(spec: NetworkSpec) -> bool:
+    """Return whether a network names no IPAM driver of its own."""
+    return spec.IPAMOptions is None or spec.IPAMOptions.Driver.Name.lower() in {"", "default"}
+
+
+def _needs_cluster_addresses(spec: NetworkSpec, driver: str) -> bool:
+    """Return whether managers assign the addresses of a network that each node creates.
+
+    Nodes that share a link and a subnet would otherwise all choose the same addresses.
+    """
+    if spec.ConfigFrom is not None or not has_default_ipam(spec):
+        return False
+    return driver in {"macvlan", "ipvlan"} or bool(_requested_versions(spec))
 
 
 def record_last_allocated(cluster: Cluster, network: Network) -> Cluster:

@@ -1,8 +1,8 @@
-"""Virtual IPs (VIPs) of services: one per address family on each of a service's networks."""
+"""Virtual IPs (VIPs) of services: one per address family on each of a service's overlays."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 
 from api.types.cluster_networks import (
     EndpointSpec,
@@ -51,14 +51,14 @@ def list_service_networks(spec: ServiceSpec, ingress_id: str) -> list[str]:
     return list(dict.fromkeys([*ingress, *targets]))
 
 
-def has_vips(service: Service, ingress_id: str) -> bool:
+def has_vips(service: Service, ingress_id: str, node_local_ids: Container[str]) -> bool:
     """Return whether the service has VIPs on exactly the networks that require a VIP."""
     network_ids = {vip.NetworkID for vip in service.endpoint.VirtualIPs}
-    return network_ids == set(_list_vip_networks(service, ingress_id))
+    return network_ids == set(_list_vip_networks(service, ingress_id, node_local_ids))
 
 
 def allocate_vips(
-    service: Service, ingress_id: str, addresses: AddressAllocator
+    service: Service, ingress_id: str, addresses: AddressAllocator, node_local_ids: Container[str]
 ) -> list[EndpointVirtualIP]:
     """Allocate a service's VIPs, keeping those that it already has.
 
@@ -66,7 +66,7 @@ def allocate_vips(
     """
     return [
         EndpointVirtualIP(NetworkID=network_id, Addr=address)
-        for network_id in _list_vip_networks(service, ingress_id)
+        for network_id in _list_vip_networks(service, ingress_id, node_local_ids)
         for address in addresses.allocate(service.id, network_id)
     ]
 
@@ -87,8 +87,11 @@ def group_vip_addresses(vips: Iterable[EndpointVirtualIP]) -> Mapping[str, tuple
     }
 
 
-def _list_vip_networks(service: Service, ingress_id: str) -> list[str]:
+def _list_vip_networks(
+    service: Service, ingress_id: str, node_local_ids: Container[str]
+) -> list[str]:
     endpoint_spec = service.spec.EndpointSpec or EndpointSpec()
     if endpoint_spec.Mode == ResolutionMode.DNSRR:
         return []
-    return list_service_networks(service.spec, ingress_id)
+    network_ids = list_service_networks(service.spec, ingress_id)
+    return [network_id for network_id in network_ids if network_id not in node_local_ids]

@@ -14,6 +14,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from itertools import chain
 
+from api.node_networks import is_node_local
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.cluster_network import network_to_api
 from manager.core.dispatcher.network_members import (
@@ -109,6 +110,8 @@ class OverlayNetworks:
         else:
             feeds = NetworkFeeds(network)
             dirty.add(DirtySet() if old is None else old.list_ids())
+        if is_node_local(network.spec):
+            dirty = DirtySet()  # its empty feed only tells a node to keep its instance
         tasks, nodes = CurrentValues(), CurrentValues()
         for _ in chain(
             _read_services(view, network, feeds.tasks, dirty, tasks),

@@ -5,10 +5,12 @@ from __future__ import annotations
 from ipaddress import IPv4Network, IPv6Network, ip_address
 
 from api.addresses import parse_cidr, parse_ip
-from api.cluster_errors import InvalidSpec, Unimplemented, rpc_text
+from api.cluster_errors import InvalidSpec, rpc_text
 from api.errors import Forbidden
+from api.node_networks import is_node_local
 from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from api.types.objects import Driver
+from manager.core.allocator.networks import has_default_ipam
 from manager.core.allocator.node_local import PREDEFINED_LABEL
 from manager.core.allocator.vnis import LAST_VNI, VNI_OPTION, parse_vnis
 from manager.core.validate.names import check_dns_name
@@ -37,19 +39,53 @@ class InternalLabel(Forbidden):
 
 
 def check_network_spec(spec: NetworkSpec) -> None:
-    """Reject an invalid network. Errors: InvalidSpec, InternalLabel, Unimplemented."""
+    """Reject an invalid network. Errors: InvalidSpec, InternalLabel."""
     check_dns_name(spec.Name)
     for label in (INTERNAL_LABEL, PREDEFINED_LABEL):
         if label in spec.Labels:
             raise InternalLabel(label)
-    _check_driver(spec.DriverConfiguration)
+    if is_node_local(spec):
+        _check_node_local(spec)
+    else:
+        _check_overlay(spec)
     if spec.Ingress:
         _check_ingress(spec)
     if spec.IPAMOptions is not None:
-        _check_ipam(spec.IPAMOptions)
         for config in spec.IPAMOptions.Configs:
+            _check_pool(config)
             _check_usable_addresses(config)
     check_storable(spec)
+
+
+def _check_node_local(spec: NetworkSpec) -> None:
+    """Check a network that each node creates. The nodes check the driver's options."""
+    driver, ipam = spec.DriverConfiguration or Driver(), spec.IPAMOptions or IPAMOptions()
+    if driver.Name in {"host", "null"}:
+        raise InvalidSpec(f'only one instance of "{driver.Name}" network is allowed')
+    # A request with a scope comes from a daemon, which has looked for the plugin.
+    if driver.Name not in NODE_LOCAL_DRIVERS and spec.Scope != "swarm":
+        raise InvalidSpec(f"plugin {driver.Name} not supported")
+    if spec.Ingress:
+        raise InvalidSpec("the ingress network must have the driver overlay")
+    if driver.Name in NODE_LOCAL_DRIVERS and "encrypted" in driver.Options:
+        raise InvalidSpec("only overlay networks can be encrypted")
+    has_ipam = ipam.Configs or ipam.Driver.Options or not has_default_ipam(spec)
+    if spec.ConfigFrom is not None and (has_ipam or driver.Options or spec.IPv6Enabled):
+        raise InvalidSpec(
+            "a network with --config-from takes its addresses and options from each node's "
+            f"network {spec.ConfigFrom.Network}: set them there"
+        )
+
+
+def _check_overlay(spec: NetworkSpec) -> None:
+    _check_driver(spec.DriverConfiguration)
+    if spec.ConfigFrom is not None:
+        raise InvalidSpec(
+            f"config-from {spec.ConfigFrom.Network}: an overlay network is the same on all nodes, "
+            "and cannot take its configuration from them"
+        )
+    if spec.IPAMOptions is not None and not has_default_ipam(spec):
+        raise InvalidSpec(f"plugin {spec.IPAMOptions.Driver.Name} not supported")
 
 
 def _check_driver(driver: Driver | None) -> None:
@@ -57,13 +93,8 @@ def _check_driver(driver: Driver | None) -> None:
         return
     if not driver.Name:
         raise InvalidSpec("driver name: if driver is specified name is required")
-    if driver.Name.lower() in NODE_LOCAL_DRIVERS:
-        raise Unimplemented(
-            f"a network of the driver {driver.Name} cannot be the swarm's: only overlay networks "
-            "reach its tasks"
-        )
     if driver.Name.lower() != "overlay":
-        raise InvalidSpec(f"plugin {driver.Name} not supported")
+        raise InvalidSpec("a network with the scope local belongs to a node: create it there")
     _check_vnis(driver.Options.get(VNI_OPTION, ""))
     _check_mtu(driver.Options.get(_MTU_OPTION, ""))
 
@@ -86,13 +117,6 @@ def _check_ingress(spec: NetworkSpec) -> None:
         raise InvalidSpec("ingress network cannot be attachable")
     if spec.Internal:
         raise InvalidSpec("the ingress network cannot be internal")
-
-
-def _check_ipam(options: IPAMOptions) -> None:
-    if options.Driver.Name.lower() not in ("", "default"):
-        raise InvalidSpec(f"plugin {options.Driver.Name} not supported")
-    for config in options.Configs:
-        _check_pool(config)
 
 
 def _check_pool(config: ClusterIPAMConfig) -> None:

@@ -19,7 +19,9 @@ from manager.core.store.transaction import Transaction
 from manager.gateway.core import split
 from manager.gateway.core.certificate_label import parse_certificate_label
 from manager.gateway.core.labels import HOST, PORT, http_settings, parse_http_labels
+from manager.gateway.core.networks import list_overlays
 
+_NEEDS_OVERLAY = "the gateway reaches tasks on overlay networks only"
 _ROLLING_UPDATE_HINT = "make this change with the label skep.rollout.strategy=rolling"
 
 
@@ -51,7 +53,7 @@ def check_http_labels(spec: ServiceSpec) -> None:
         return
     parse_certificate_label(spec.Labels)
     if any(config.Target in NODE_LOCAL_NETWORKS for config in get_network_attachments(spec)):
-        raise label_error(PORT, "the gateway reaches tasks on overlay networks only")
+        raise label_error(PORT, _NEEDS_OVERLAY)
 
 
 def check_split_labels(spec: ServiceSpec) -> None:
@@ -109,7 +111,12 @@ def _check_host_network(
 
 
 def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
-    """Reject a spec that conflicts over a host name, or over port 80 or 443. Errors: Conflict."""
+    """Reject a spec that conflicts over a host name, or over port 80 or 443.
+
+    Errors:  Conflict; InvalidSpec if the gateway can join none of the service's networks.
+    """
+    if PORT in spec.Labels and get_network_attachments(spec) and not list_overlays(tx, spec):
+        raise label_error(PORT, _NEEDS_OVERLAY)
     hosts, ports = _get_host_paths(spec), _find_conflicting_ports(spec)
     if hosts and ports:
         raise GatewayPortTaken(ports[0], spec.Name, spec.Name)

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
+from api.node_networks import is_node_local
 from api.types.cluster_networks import PublishMode, ResolutionMode
 from api.types.services import ServiceSpec
 from manager.core.allocator.vips import list_service_networks
@@ -20,6 +21,7 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
 from manager.gateway.core.labels import http_settings
 
 
@@ -45,13 +47,22 @@ def is_reachable_by_gateway(spec: ServiceSpec) -> bool:
     )
 
 
+def list_overlays(view: View | Transaction, spec: ServiceSpec) -> list[str]:
+    """Return the ids of the networks in a service's spec that a gateway can join."""
+    return [
+        network_id
+        for network_id in list_service_networks(spec, "")
+        if (network := view.networks.get(network_id)) is None or not is_node_local(network.spec)
+    ]
+
+
 def select_host_route_network(view: View, service: Service, ingress_id: str) -> str:
     """Return the network on which gateways forward requests for a service's host names.
 
     Prefers a network of the service that its previous spec also has, so that both old and new tasks
     are reachable during an update. Falls back to the ingress network.
     """
-    current = list_service_networks(service.spec, "")
+    current = list_overlays(view, service.spec)
     rollout = active_rollout(view, service.id)
     previous_spec = (
         service.previous_spec if rollout is None else stable_service(view, service, rollout).spec

@@ -16,6 +16,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from api.node_networks import is_node_local
 from api.types.gateway import RequestField, Split
 from manager.core.allocator.vips import list_service_networks
 from manager.core.dispatcher.network_members import is_target_of
@@ -95,7 +96,12 @@ def _choose_network(view: View, service: Service, name: str) -> str:
     networks = [
         view.networks.get(network_id) for network_id in list_service_networks(service.spec, "")
     ]
-    ids_by_name = {network.spec.Name: network.id for network in networks if network is not None}
+    # With `--config-from`, only the nodes know the tasks' addresses.
+    ids_by_name = {
+        network.spec.Name: network.id
+        for network in networks
+        if network is not None and (network.ipam is not None or not is_node_local(network.spec))
+    }
     return ids_by_name.get(name) or next(iter(ids_by_name.values()), "")
 
 

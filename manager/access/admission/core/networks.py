@@ -59,6 +59,7 @@ def _list_ipam_requirements(ipam: IPAMOptions, _field: str) -> list[Requirement]
     # The HTTP gateway joins the network, where a chosen subnet could hide a real route.
     return [
         *require_if(ipam.Configs, "IPAM.Config", Entitlement.HOST_NETWORKING),
+        *require_if(ipam.Driver.Name not in {"", "default"}, "IPAM.Driver", None),
         *require_if(ipam.Driver.Options, "IPAM.Options", None),
     ]
 

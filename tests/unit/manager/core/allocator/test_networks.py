@@ -138,10 +138,10 @@ def test_vxlan_ids_wrap_around_and_can_be_exhausted(monkeypatch: pytest.MonkeyPa
         allocate_vnis(2, [], full)
 
 
-def test_networks_of_other_drivers_get_no_allocation() -> None:
-    """Each node manages them locally."""
-    unallocated = new_network("local", DriverConfiguration=Driver(Name="macvlan"), Scope="swarm")
+def test_bridge_without_a_subnet_gets_no_allocation() -> None:
+    """Each node chooses a subnet."""
+    unallocated = new_network("local", DriverConfiguration=Driver(Name="bridge"), Scope="swarm")
 
     network = allocate_network(unallocated, [], CLUSTER)
 
-    assert (network.driver_state.Name, network.ipam) == ("macvlan", None)
+    assert (network.driver_state.Name, network.ipam) == ("bridge", None)

@@ -36,13 +36,9 @@ def pool(**parts: str) -> dict[str, Any]:
             "rpc error: code = PermissionDenied desc = label com.docker.swarm.predefined is for "
             "internally created predefined networks and cannot be applied by users",
         ),
-        *(
-            (
-                {"Name": "a", "DriverConfiguration": {"Name": driver}},
-                f"rpc error: code = Unimplemented desc = a network of the driver {driver} cannot "
-                "be the swarm's: only overlay networks reach its tasks",
-            )
-            for driver in ("bridge", "macvlan", "ipvlan", "host")
+        (
+            {"Name": "a", "DriverConfiguration": {"Name": "host"}},
+            PREFIX + 'only one instance of "host" network is allowed',
         ),
         (
             {"Name": "a", "DriverConfiguration": {}},

@@ -1,0 +1,1 @@
+"""The messages of network and IPAM plugins, without I/O."""
