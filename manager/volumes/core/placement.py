@@ -23,6 +23,7 @@ from manager.core.store.transaction import Transaction
 from manager.volumes.core.publications import find_obstacle, reserve
 
 _GROUP_PREFIX: Final = "group:"
+_IN_USE: Final = "is in use"
 
 
 def explain_unfit(state: View | Transaction, task: Task, node: Node) -> str:
@@ -75,7 +76,7 @@ def describe_use(state: View | Transaction, volume: Volume, publication: Publica
         if node.status.State == NodeState.DOWN:
             return f"may be in use on {name}, which is down"
     if publication.tasks:
-        return f"is in use on {name}"
+        return f"{_IN_USE} on {name}"
     return _with_cause(f"is being detached from {name}", publication.error)
 
 
@@ -99,7 +100,8 @@ def _choose_volumes(
             if not fault:
                 chosen.append(volume)
                 break
-            reason = reason or f"volume {volume.name} {fault}"
+            if not reason or not fault.startswith(_IN_USE):  # ordinary use needs no attention
+                reason = f"volume {volume.name} {fault}"
         else:
             if is_group:
                 return _with_cause(f"{source} has no available volume", reason)

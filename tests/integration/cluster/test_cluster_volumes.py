@@ -14,7 +14,6 @@ from tests.manual import shell
 from tests.manual.pages import example
 from tests.programs import require_program
 
-PAGE = "cluster-volumes.md"
 MANAGERS = 3
 HEARTBEAT = "2s"
 
@@ -65,7 +64,9 @@ def storage(swarm, tmp_path_factory):
 @pytest.fixture(scope="module")
 def journal(swarm, storage):
     """Start the manual's service; provide the file to which each of its tasks adds its host."""
-    assert "journal" in shell.run(swarm[0], example(PAGE, "create")).splitlines()[-1]
+    assert (
+        "journal" in shell.run(swarm[0], example("cluster-volumes.md", "create")).splitlines()[-1]
+    )
     path = storage / "vol-journal/data/hosts"
     wait_until(lambda: path.exists() and path.read_text(), "the first task to write", 60)
     return path
@@ -131,13 +132,13 @@ def test_data_follows_the_service_over_three_nodes(swarm, storage, journal):
 
 def test_stack_mounts_a_group_and_a_shared_volume(swarm, storage):
     manager = swarm[1]
-    shell.run(manager, example(PAGE, "stack"))
+    shell.run(manager, example("cluster-volumes.md", "stack"))
     for task in wait_for_tasks(manager, "render_worker", 2):
         script = "touch /scratch/used && ! touch /assets/used"
         manager.docker("exec", f"render_worker.{task['Slot']}", "sh", "-c", script)
     assert len([*storage.glob("vol-scratch-?/data/used")]) == 2
 
-    shell.run(manager, example(PAGE, "remove", {"sleep 1": "sleep 0.1"}))
+    shell.run(manager, example("cluster-volumes.md", "remove", {"sleep 1": "sleep 0.1"}))
 
     wait_for_reason(manager, "render_worker", "volume assets does not exist")
     assert not (storage / "vol-assets").exists()
@@ -231,7 +232,10 @@ def test_operator_frees_the_volume_of_a_dead_node(swarm, storage, journal):
     dead.kill_processes()
     wait_for_reason(survivor, "writer", f"may be in use on {dead.hostname}, which is down")
 
-    shell.run(survivor, example(PAGE, "free", {"host2": dead.hostname, "sleep 1": "sleep 0.1"}))
+    shell.run(
+        survivor,
+        example("cluster-volumes.md", "free", {"host2": dead.hostname, "sleep 1": "sleep 0.1"}),
+    )
 
     wait_until(lambda: get_writer(swarm, journal) is not dead, "the move", 60)
     assert_never_on_two_nodes(storage, "journal")
