@@ -59,7 +59,10 @@ async def prepare_rootfs(env: ContainersEnv, record: ContainerRecord, root: Path
 
 async def with_apparmor_profile(env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:
     """Return the record with the profile of its next start. Errors: InvalidArgument, Internal."""
-    profile = await env.apparmor.resolve_profile(record.host_config) if env.apparmor else ""
+    if env.apparmor is None:
+        return replace(record, apparmor_profile="")
+    had_none = record.state.started_ns > 0 and not record.apparmor_profile
+    profile = await env.apparmor.resolve_profile(record.host_config, ran_without_profile=had_none)
     return replace(record, apparmor_profile=profile)
 
 

@@ -9,7 +9,12 @@ from typing import TypeVar
 
 from api.errors import Conflict
 from engine.containers.env import ContainersEnv
-from engine.containers.mounts import prepare_mounts, release_mounts, resolve_sources
+from engine.containers.mounts import (
+    get_mount_label,
+    prepare_mounts,
+    release_mounts,
+    resolve_sources,
+)
 from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import get_export_id_maps, get_id_maps
 from engine.core.containers.container_state import Status
@@ -78,7 +83,7 @@ def _running_view(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) 
 async def _mount_stopped(
     env: ContainersEnv, record: ContainerRecord, *, mounts: bool
 ) -> RootfsView:
-    root = await env.images.snapshotter.mount(record.id)
+    root = await env.images.snapshotter.mount(record.id, get_mount_label(env, record))
     if not mounts:
         return StoppedRootfs(root, ids=get_export_id_maps(env))
     await prepare_mounts(env, record, root)

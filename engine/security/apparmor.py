@@ -43,12 +43,20 @@ class AppArmor:
         self._failure: str | None = None  # of the last load; None before the first
         self._retry_at_ns = 0
 
-    async def resolve_profile(self, host_config: HostConfig) -> str:
+    async def resolve_profile(
+        self, host_config: HostConfig, *, ran_without_profile: bool = False
+    ) -> str:
         """Return the profile for a container's start; "" if the default cannot be loaded.
+
+        A container with SYS_ADMIN that ran without a profile, as under release 0.2, gets none: it
+        may depend on mounts.
 
         Errors:  InvalidArgument, Internal: a requested profile is not available.
         """
         options = parse_security_options(host_config.SecurityOpt, no_new_privileges=False)
+        added = {name.upper().removeprefix("CAP_") for name in host_config.CapAdd or []}
+        if ran_without_profile and not options.apparmor and added & {"ALL", "SYS_ADMIN"}:
+            return ""
         loaded = await asyncio.to_thread(self._read_loaded)
         profile = choose_profile(options.apparmor, loaded, is_privileged=host_config.Privileged)
         if profile != DEFAULT_PROFILE or await self._load_default(loaded):

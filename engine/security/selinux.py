@@ -22,6 +22,7 @@ from engine.core.runtime.mount_record import MountRecord
 from engine.security.core.labels import (
     LEVEL_COUNT,
     ContainerLabels,
+    PolicyContexts,
     choose_labels,
     find_free_level,
     parse_contexts,
@@ -50,7 +51,7 @@ def detect_selinux() -> SELinux | None:
 class SELinux:
     """The SELinux module of the host's kernel. The containers' records hold the levels in use."""
 
-    def __init__(self, defaults: ContainerLabels, context_file: Path = _CONTEXT_FILE) -> None:
+    def __init__(self, defaults: PolicyContexts, context_file: Path = _CONTEXT_FILE) -> None:
         self._defaults = defaults
         self._context_file = context_file
         # Counting on keeps concurrent creates apart, whose records are not in the store yet.
@@ -79,6 +80,7 @@ class SELinux:
             return
         sources = {mount["destination"]: mount["source"] for mount in spec["mounts"]}
         try:
+            await finish_in_thread(_label_layers, env, record, self._defaults.ro_file)
             await finish_in_thread(
                 _label_own_files, env, record, [*etc_paths(env, record).values()]
             )
@@ -89,13 +91,23 @@ class SELinux:
 
     def _check_label(self, label: str) -> None:
         try:
-            self._context_file.write_text(label)
+            # A buffer would repeat a rejected write when it is closed, and fail with EBUSY.
+            with self._context_file.open("wb", buffering=0) as file:
+                file.write(label.encode())
         except OSError as error:
             if error.errno == errno.EINVAL:  # any other error only prevents this check
                 raise InvalidArgument(
                     f"the SELinux policy rejects the label {label}: check the label options, "
                     "and that a policy for containers (container-selinux) is installed"
                 ) from error
+
+
+def _label_layers(env: ContainersEnv, record: ContainerRecord, label: str) -> None:
+    """Make the layers readable: mprotect(2) checks the file below the overlay, not the mount."""
+    for chain_id in set(record.chain_ids).union(*(mount.chain_ids for mount in record.mounts)):
+        path = str(env.images.snapshotter.layer_path(chain_id))
+        if read_label(path) != label:
+            relabel_tree(path, label)
 
 
 def _label_own_files(env: ContainersEnv, record: ContainerRecord, etc_files: list[str]) -> None:

@@ -50,3 +50,9 @@ def await_tasks(node: Node, service: str, count: int = 1) -> list[str]:
     api, filters = node.api().api, {"label": f"com.docker.swarm.service.name={service}"}
     wait_until(lambda: len(api.containers(filters=filters)) == count, f"the tasks of {service}")
     return [container["Id"] for container in api.containers(filters=filters)]
+
+
+def init_swarm(node: Node) -> None:
+    """Create a swarm. The manager has 60 s to start, so its files are first read into the cache."""
+    subprocess.run([sys.executable, "-c", "import manager.wiring"], check=True)
+    node.docker("swarm", "init", "--advertise-addr", "127.0.0.1")

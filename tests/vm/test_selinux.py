@@ -8,7 +8,7 @@ import pytest
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.node import Node, wait_until
 from tests.manual.pages import example
-from tests.vm.guest import await_tasks, inspect, read_proc, run, shell, start
+from tests.vm.guest import await_tasks, init_swarm, inspect, read_proc, run, shell, start
 
 DENIED = "Permission denied"
 CONTAINER = "system_u:system_r:container_t"
@@ -116,8 +116,8 @@ def test_built_and_committed_images_run_at_another_level(node):
 
 
 def test_tasks_get_their_context_and_read_rotated_secrets(node):
+    init_swarm(node)
     commands = """
-    docker swarm init --advertise-addr 127.0.0.1
     echo old | docker secret create key -
     create="docker service create -d --no-resolve-image --stop-signal KILL"
     $create --name plain --secret key busybox sleep 9999

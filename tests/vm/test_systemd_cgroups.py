@@ -10,7 +10,7 @@ from process.clock import SystemClock
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.node import Node, wait_until
 from tests.manual.pages import example
-from tests.vm.guest import await_tasks, inspect, read_proc, run, shell, start
+from tests.vm.guest import await_tasks, init_swarm, inspect, read_proc, run, shell, start
 
 LIMIT_FILES = ("memory.max", "memory.swap.max", "cpu.max", "pids.max")
 
@@ -107,8 +107,8 @@ def test_running_containers_keep_their_cgroups_when_the_driver_changes(node):
 
 
 def test_service_with_a_secret_is_deployed_and_updated(node):
+    init_swarm(node)
     commands = """
-    docker swarm init --advertise-addr 127.0.0.1
     echo hidden | docker secret create key -
     docker service create -d --name web --replicas 2 --secret key --limit-memory 64m -e V=1 \
         -p 8080:80 --no-resolve-image --stop-signal KILL busybox \

@@ -29,12 +29,21 @@ class ContainerLabels(NamedTuple):
     mount: str
 
 
-def parse_contexts(text: str) -> ContainerLabels:
+class PolicyContexts(NamedTuple):
+    """A policy's labels for the processes of containers, their files, and image layers."""
+
+    process: str
+    file: str
+    ro_file: str
+
+
+def parse_contexts(text: str) -> PolicyContexts:
     """Return the labels in a policy's `lxc_contexts`; by default, those of container-selinux."""
     labels = dict(re.findall(r'^\s*(\w+)\s*=\s*"?((?:[\w.]+:){3}[^"\s]+)', text, re.MULTILINE))
-    return ContainerLabels(
+    return PolicyContexts(
         labels.get("process", "system_u:system_r:container_t:s0"),
         labels.get("file", "system_u:object_r:container_file_t:s0"),
+        labels.get("ro_file", "system_u:object_r:container_ro_file_t:s0"),
     )
 
 
@@ -53,7 +62,7 @@ def find_free_level(start: int, used_labels: Collection[str]) -> tuple[int, str]
 
 def choose_labels(
     host_config: HostConfig,
-    defaults: ContainerLabels,
+    defaults: PolicyContexts,
     free_level: str,
     joined: Sequence[ContainerLabels] = (),
 ) -> ContainerLabels:
@@ -65,7 +74,7 @@ def choose_labels(
     fields = {"level": free_level, **dict(map(_parse_option, options.labels))}
     process = _with_fields(defaults.process, **fields)
     mount = _with_fields(
-        defaults.mount,
+        defaults.file,
         user=fields.get("user", ""),
         type=fields.get("filetype", ""),
         level=fields["level"],

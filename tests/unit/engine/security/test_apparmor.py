@@ -50,3 +50,14 @@ async def test_requested_profile_is_never_dropped(tmp_path):
         await apparmor.resolve_profile(HostConfig(SecurityOpt=["apparmor=web"]))
     (tmp_path / "profiles").write_text("docker-default (enforce)\n")
     assert await apparmor.resolve_profile(DOCKER_DEFAULT) == "docker-default"
+
+
+async def test_container_that_could_mount_before_an_upgrade_still_can(tmp_path):
+    resolve, admin = (
+        install_parser(tmp_path, LOAD).resolve_profile,
+        HostConfig(CapAdd=["sys_admin"]),
+    )
+
+    assert await resolve(admin, ran_without_profile=True) == ""
+    assert await resolve(admin) == "skep-default"
+    assert await resolve(HostConfig(), ran_without_profile=True) == "skep-default"

@@ -9,12 +9,14 @@ from api.types.containers import HostConfig
 from engine.security.core.labels import (
     LEVEL_COUNT,
     ContainerLabels,
+    PolicyContexts,
     choose_labels,
     find_free_level,
     parse_contexts,
 )
 
-DEFAULTS = ContainerLabels("u:r:p:s0", "u:o:f:s0")
+DEFAULTS = PolicyContexts("u:r:p:s0", "u:o:f:s0", "u:o:x:s0")
+JOINED = ContainerLabels("u:r:p:s0:c3,c4", "u:o:f:s0:c3,c4")
 LEVEL = "s0:c1,c2"
 MOUNT = f"u:o:f:{LEVEL}"
 
@@ -52,9 +54,9 @@ def test_invalid_option_is_refused(option):
 
 
 def test_joined_containers_must_have_one_label():
-    assert choose_labels(HostConfig(), DEFAULTS, LEVEL, [DEFAULTS, DEFAULTS]) == DEFAULTS
+    assert choose_labels(HostConfig(), DEFAULTS, LEVEL, [JOINED, JOINED]) == JOINED
     with pytest.raises(InvalidArgument, match="different SELinux labels"):
-        choose_labels(HostConfig(), DEFAULTS, LEVEL, [DEFAULTS, ContainerLabels("", "")])
+        choose_labels(HostConfig(), DEFAULTS, LEVEL, [JOINED, ContainerLabels("", "")])
 
 
 def test_policy_chooses_the_types():
