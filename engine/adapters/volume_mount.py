@@ -48,10 +48,15 @@ def is_mounted(target: Path) -> bool:
     return target in list_mount_points(target)
 
 
-def list_mount_points(directory: Path) -> list[Path]:
-    """Return the mount points at and below a directory, whose path must have no symlinks."""
+def list_mount_points(directory: Path, type_prefix: str = "") -> list[Path]:
+    """Return the mount points at and below a directory, whose path must have no symlinks.
+
+    `type_prefix` selects file systems by the start of their type.
+    """
     with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as mountinfo:
-        paths = [_unescape(line.split(" ", 5)[4]) for line in mountinfo]
+        paths = [
+            _unescape(line.split(" ", 5)[4]) for line in mountinfo if f" - {type_prefix}" in line
+        ]
     return [Path(path) for path in paths if f"{path}/".startswith(f"{directory}/")]
 
 

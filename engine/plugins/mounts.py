@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -19,6 +20,16 @@ def make_shared(directory: Path) -> None:
         # Leave the parent's peer group, or each mount would also appear beneath this one.
         linux.mount(None, directory, None, linux.MS_PRIVATE, None)
     linux.mount(None, directory, None, linux.MS_SHARED, None)
+
+
+def detach_dead_mounts(directory: Path) -> None:
+    """Detach the FUSE mounts of a crashed plugin, whose successor could not mount there again."""
+    for path in list_mount_points(directory.resolve(), "fuse"):
+        try:
+            os.statvfs(path)
+        except OSError as error:
+            if error.errno in {errno.ENOTCONN, errno.ECONNABORTED}:
+                detach(path)
 
 
 def unmount_tree(directory: Path) -> None:

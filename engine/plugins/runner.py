@@ -18,7 +18,7 @@ from engine.plugins.core.oci_spec import build_plugin_spec
 from engine.plugins.core.options import resolve_settings
 from engine.plugins.core.record import PluginRecord
 from engine.plugins.disk import PluginDisk, run_on_disk
-from engine.plugins.mounts import make_shared, unmount_tree
+from engine.plugins.mounts import detach_dead_mounts, make_shared, unmount_tree
 from engine.ports.bundles import Bundles
 from engine.ports.kernel import Kernel
 from engine.ports.runtime import Monitor, MonitoredProcess, MonitorSpec, OciRuntime
@@ -145,6 +145,7 @@ class ConmonPluginRunner:
         _rotate_if_full(paths.log)
         if record.config.PropagatedMount:
             make_shared(paths.propagated_mount)
+            detach_dead_mounts(paths.propagated_mount)
 
     def _rotate_open_log(self, log: Path, bundle: Path) -> None:
         _rotate_if_full(log)

@@ -4,11 +4,14 @@ The tests build on each other.
 """
 
 import json
+import os
+import signal
 import subprocess
 
 import pytest
 
 from tests.go_plugins import create_plugin
+from tests.integration.cluster.lan import read_cmdline, run
 from tests.integration.cluster.lan_registry import run_lan_registry
 from tests.integration.cluster.services import running_tasks
 from tests.integration.node.node import wait_until
@@ -69,21 +72,35 @@ def test_service_keeps_its_data_on_three_nodes(swarm, registry, server, tmp_path
 
     def has_moved_with_its_files():
         for host in swarm:
-            for container in [] if host.hostname in visited else host.get("/containers/json"):
+            for container in [] if host.hostname in visited[-2:] else host.get("/containers/json"):
                 if files := host.docker("logs", container["Id"]).stdout.split():
                     visited.append(host.hostname)
-                    assert files == sorted(visited)
+                    assert files == sorted({*visited})
                     return True
         return False
 
-    for step in ("create", "move", "move"):
+    for step in ("create", "move", "move", "move"):
+        if len(visited) == len(swarm):  # the last move returns to the first node
+            manager.docker("node", "update", "--availability=active", visited[0])
         shell.run(manager, f"SERVER={server}\n" + example("volumes.md", step))
         wait_until(has_moved_with_its_files, "the task on a new node", 60)
         wait_until(lambda: running_tasks(manager, "diary"), "the task's status")
 
-    mounted = [host.hostname for host in swarm if host.get("/volumes/diary")["Status"]["Mounts"]]
-    assert mounted == visited[-1:]
+    def list_mounting_hosts():
+        return [host.hostname for host in swarm if host.get("/volumes/diary")["Status"]["Mounts"]]
+
+    wait_until(lambda: list_mounting_hosts() == visited[:1], "the unmount on the drained nodes")
     assert manager.docker("service", "ls", "--format={{.Name}}").stdout == "diary\n"
+
+
+def test_crashed_plugin_mounts_its_volume_again(swarm):
+    host = next(host for host in swarm if host.get("/containers/json"))
+    pids = map(int, run("ip", "netns", "pids", host.network.namespace(host.number)).split())
+
+    os.kill(next(pid for pid in pids if read_cmdline(pid).startswith(b"/plugin\0")), signal.SIGKILL)
+
+    read = ("run", "--rm", "--network=none", "-v", "diary:/data", "busybox", "ls", "/data")
+    wait_until(lambda: host.hostname in host.docker(*read, check=False).stdout, "the files")
 
 
 @pytest.mark.soak
@@ -98,7 +115,8 @@ def test_stateful_stack_survives_restarts_and_moves_without_a_copy(swarm, server
         "volumes": ["data:/d"],
         "deploy": {"labels": {"skep.stateful": "true"}, "restart_policy": {"delay": "1s"}},
     }
-    volume = {"driver": "rclone", "driver_opts": {"type": "webdav", "webdav-url": server}}
+    options = {"type": "webdav", "webdav-url": server, "dir-cache-time": "0s"}
+    volume = {"driver": "rclone", "driver_opts": options}
     stack = {"version": "3.8", "services": {"db": db}, "volumes": {"data": volume}}
     manager.docker("stack", "deploy", "-c", "-", "shop", stdin=json.dumps(stack).encode())
 
@@ -126,7 +144,7 @@ def test_stateful_stack_survives_restarts_and_moves_without_a_copy(swarm, server
     manager.skep("claim", "move", "shop_db.1", new.hostname)
     wait_until(lambda: "is missing" in manager.skep("claim", "ls"), "the rejection", 60)
     new.docker(
-        "volume", "create", "-drclone", "-otype=webdav", f"-owebdav-url={server}", "shop_data"
+        "volume", "create", "-drclone", *(f"-o{k}={v}" for k, v in options.items()), "shop_data"
     )
     assert read_id([new]) == (new, data)
     manager.docker("service", "rm", "shop_db")

@@ -253,6 +253,7 @@ async def test_interrupted_removal_keeps_an_anonymous_volume_of_another_containe
     machine.records.documents["container", guest_id] = msgspec.json.encode(guest)
 
     second = await boot_daemon(machine)
+    await settled()
 
     assert machine.disk.present == {guest.mounts[0].volume}
     await second.kill()

@@ -4,11 +4,17 @@ import asyncio
 
 import pytest
 
+from agent.adapters.engine_executor import EngineExecutor
 from api.errors import SkepError
+from api.types.containers import HostConfig
+from engine.overlay.state import OverlayState
 from engine.volumes.create import create
 from engine.volumes.mount import mount
 from engine.volumes.unmount import has_plugin_mounts, unmount
 from process.tasks import cancel
+from tests.fakes.node import Machine, settled
+from tests.unit.engine.containers.lifecycle import run_container
+from tests.unit.engine.containers.test_restore import boot_daemon
 
 
 @pytest.fixture(autouse=True)
@@ -91,6 +97,27 @@ async def test_mount_with_a_nonsense_response_is_undone(node, plugin, response):
     await node.finish_repairs()
 
     assert plugin.volumes["data"] == set()
+
+
+async def test_task_has_ended_only_after_its_unmount(node, plugin):
+    daemon, detached = await boot_daemon(Machine()), asyncio.Event()
+    object.__setattr__(daemon.env.volumes, "plugins", node.plugins)
+    container_id = await run_container(daemon, HostConfig(Binds=["data:/d"]))
+    executor = EngineExecutor(daemon.env, OverlayState())
+
+    async def detach(_):
+        await detached.wait()
+
+    plugin.answer("Unmount", detach)
+    await executor.stop(container_id)
+    ended = asyncio.create_task(executor.wait_exit(container_id))
+    await settled()
+    assert not ended.done()
+
+    detached.set()
+    await ended
+    assert not has_plugin_mounts(daemon.env.volumes, container_id)
+    await daemon.kill()
 
 
 async def test_refused_mount_gets_no_unmount(node, plugin):
