@@ -100,7 +100,10 @@ def find_mount_candidates(env: ImagesEnv, target: Reference, digest: str) -> lis
         name
         for image in env.store.all()
         if digest in image.layer_digests
-        for name in env.store.references(image.id)
+        for name in (
+            *env.store.references(image.id),
+            *env.store.indexes.find_index_references(image.id),
+        )
     ]
     return list_mount_sources(target, names)
 

@@ -50,6 +50,7 @@ _ALLOWED_NULLS = frozenset(
 GETS = [
     "/_ping", "/version", "/info", "/containers/json?all=1&size=1", "/containers/{box}/json?size=1",
     "/containers/{box}/top", "/images/json?digests=1&shared-size=1", "/images/busybox/json",
+    "/images/busybox/attestations",
     "/images/busybox/history", "/volumes", "/volumes/contract", "/networks", "/networks/bridge",
     "/networks/bridge?verbose=1", "/system/df", "/exec/{exec}/json",
     "/containers/{box}/stats?stream=false", "/containers/{box}/changes",
