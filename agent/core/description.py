@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from api import host_labels
+from api.data_root import DOCKER_PATHS_PLUGIN
 from api.types.nodes import EngineDescription, NodeDescription, Platform, PluginDescription
 from api.types.resources import ResourceObject
 from api.types.system import SystemInfo
@@ -14,7 +15,7 @@ _NANO_CPUS_PER_CPU = 1_000_000_000
 
 
 def build_node_description(
-    info: SystemInfo, version: str, privileges: Iterable[str] = ()
+    info: SystemInfo, version: str, privileges: Iterable[str] = (), *, docker_paths: bool = False
 ) -> NodeDescription:
     """Return the node description without `TLSInfo`, which comes from the certificate.
 
@@ -44,6 +45,7 @@ def build_node_description(
             Plugins=sorted(
                 (
                     *version_plugins(),
+                    *([PluginDescription(*DOCKER_PATHS_PLUGIN)] if docker_paths else []),
                     *(
                         PluginDescription(kind, name)
                         for kind, names in plugins.items()
