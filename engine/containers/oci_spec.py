@@ -61,8 +61,9 @@ async def with_apparmor_profile(env: ContainersEnv, record: ContainerRecord) -> 
     """Return the record with the profile of its next start. Errors: InvalidArgument, Internal."""
     if env.apparmor is None:
         return replace(record, apparmor_profile="")
-    had_none = record.state.started_ns > 0 and not record.apparmor_profile
-    profile = await env.apparmor.resolve_profile(record.host_config, ran_without_profile=had_none)
+    ref = joined_container(record.host_config.PidMode)
+    owner_profile = env.store.resolve(ref).apparmor_profile if ref else None
+    profile = await env.apparmor.resolve_profile(record.host_config, record.mounts, owner_profile)
     return replace(record, apparmor_profile=profile)
 
 

@@ -6,17 +6,21 @@ import asyncio
 import os
 import shutil
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 import structlog
 
 from api.errors import Internal
 from api.types.containers import HostConfig
+from engine.core.runtime.mount_record import MountRecord
 from engine.core.runtime.oci_security import parse_security_options
 from engine.security.core.apparmor_profile import (
     DEFAULT_PROFILE,
     PROFILE_TEXT,
+    UNCONFINED,
     choose_profile,
+    has_conflicting_grant,
     parse_loaded_profiles,
 )
 from process.clock import Clock
@@ -44,19 +48,24 @@ class AppArmor:
         self._retry_at_ns = 0
 
     async def resolve_profile(
-        self, host_config: HostConfig, *, ran_without_profile: bool = False
+        self,
+        host_config: HostConfig,
+        mounts: Sequence[MountRecord] = (),
+        pid_owner_profile: str | None = None,
     ) -> str:
         """Return the profile for a container's start; "" if the default cannot be loaded.
 
-        A container with SYS_ADMIN that ran without a profile, as under release 0.2, gets none: it
-        may depend on mounts.
+        `pid_owner_profile` is the profile of the container whose PID namespace it joins. The
+        default profile could neither signal nor trace processes that have another.
 
         Errors:  InvalidArgument, Internal: a requested profile is not available.
         """
         options = parse_security_options(host_config.SecurityOpt, no_new_privileges=False)
-        added = {name.upper().removeprefix("CAP_") for name in host_config.CapAdd or []}
-        if ran_without_profile and not options.apparmor and added & {"ALL", "SYS_ADMIN"}:
-            return ""
+        has_foreign_peers = pid_owner_profile not in {None, DEFAULT_PROFILE}
+        if not options.apparmor and (
+            has_foreign_peers or has_conflicting_grant(host_config, mounts)
+        ):
+            return UNCONFINED
         loaded = await asyncio.to_thread(self._read_loaded)
         profile = choose_profile(options.apparmor, loaded, is_privileged=host_config.Privileged)
         if profile != DEFAULT_PROFILE or await self._load_default(loaded):

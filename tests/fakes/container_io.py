@@ -108,6 +108,7 @@ class ContainerHarness:
                 rootfs=EmptyRootfs(),
                 bundles=ExecDirectories(),
                 kernel=SimpleNamespace(features=lambda: FEATURES),
+                selinux=None,
             ),
         )
 

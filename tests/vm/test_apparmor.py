@@ -53,7 +53,7 @@ def test_options_choose_the_profile(node, options, profile):
     assert run(node, options, SHOW_PROFILE) == profile
 
 
-def test_profile_denies_mounts_and_host_settings_despite_capabilities(node):
+def test_requested_profile_denies_mounts_and_host_settings_despite_capabilities(node):
     options = "--cap-add SYS_ADMIN --security-opt systempaths=unconfined"
     script = """exec 2>/dev/null
     mount -t tmpfs none /tmp && echo mount
@@ -64,9 +64,9 @@ def test_profile_denies_mounts_and_host_settings_despite_capabilities(node):
     """
     allowed = ["shmmax", "ip_forward", "signal"]
 
-    assert run(node, options, script).split() == allowed
-    unconfined = run(node, f"{options} --security-opt apparmor=unconfined", script)
-    assert unconfined.split() == ["mount", "swappiness", "panic", *allowed]
+    strict = run(node, f"{options} --security-opt apparmor=docker-default", script)
+    assert strict.split() == allowed
+    assert run(node, options, script).split() == ["mount", "swappiness", "panic", *allowed]
 
 
 def test_custom_profile_must_be_loaded(node):

@@ -74,6 +74,9 @@ def test_oom_kill_is_reported_although_systemd_removes_the_cgroup(node):
         reports.append(inspect(node, container)["State"]["OOMKilled"])
 
     assert reports == [True] * 10
+    killed = start(node)
+    api.kill(killed)
+    assert not inspect(node, killed)["State"]["OOMKilled"]
 
 
 def test_cgroup_parent_is_a_slice_or_a_path(node):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -16,6 +17,8 @@ MOUNT = Path("/sys/fs/cgroup")
 # Time between the two warm-up migrations. Each keeps later migrations fast for at least 10 ms, and
 # the runtime migrates its process 10 to 25 ms after it starts.
 _WARMUP_GAP_S = 0.008
+_SCOPE = re.compile(r"(?P<slice>.*)/(?P<unit>skep-\w+\.scope)")
+_MAX_RECORD_BYTES = 8192
 
 
 class MigrationWarmup:
@@ -105,3 +108,41 @@ def has_oom_kill(directory: str) -> bool:
         counts = dict(line.split(maxsplit=1) for line in lines if " " in line)
         return counts.get("oom_kill", "0") != "0"
     return False
+
+
+def count_slice_kills(cgroup: str) -> int:
+    """Return the OOM kills in the slice around a cgroup's directory; 0 if that is unknown."""
+    if scope := _SCOPE.match(cgroup):
+        with contextlib.suppress(OSError, ValueError):
+            words = Path(scope["slice"], "memory.events").read_text().split()
+            return int(words[words.index("oom_kill") + 1])
+    return 0
+
+
+def was_killed_in_scope(
+    cgroup: str, pid: int, kills_at_start: int, log_path: str = "/dev/kmsg"
+) -> bool:
+    """Return whether one of the slice's OOM kills since a container's start hit the container.
+
+    systemd removes an empty scope with its counter at once. The slice's counter still tells the
+    number of kills, and the kernel's log tells their victims.
+    """
+    scope, new_kills = _SCOPE.match(cgroup), count_slice_kills(cgroup) - kills_at_start
+    if scope is None or new_kills <= 0:
+        return False
+    text, slice_name = _read_kernel_log(log_path), Path(scope["slice"]).name
+    victims = re.findall(rf"task_memcg=[^,]*/{re.escape(slice_name)}/([^,/]+)", text)
+    # The kernel limits the rate of the lines with a cgroup, but not of the lines with a pid.
+    return scope["unit"] in victims[-new_kills:] or f"Killed process {pid} (" in text
+
+
+def _read_kernel_log(path: str) -> str:
+    """Return the log, which is in memory; "" if the daemon may not read it."""
+    records = []
+    with (
+        contextlib.suppress(OSError),
+        open(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb", 0) as log,
+    ):
+        while record := log.read(_MAX_RECORD_BYTES):
+            records.append(record)
+    return b"".join(records).decode(errors="replace")

@@ -9,7 +9,12 @@ import msgspec
 
 from api.errors import Internal
 from engine.adapters.runtime import pidfd
-from engine.adapters.runtime.cgroup import has_oom_kill, memory_cgroup
+from engine.adapters.runtime.cgroup import (
+    count_slice_kills,
+    has_oom_kill,
+    memory_cgroup,
+    was_killed_in_scope,
+)
 from engine.ports.runtime import MonitoredProcess
 
 _IDENTITY_FILE = "monitor.json"
@@ -22,12 +27,14 @@ class MonitorIdentity(msgspec.Struct):
     monitor_start: int
     pid: int
     memory_cgroup: str = ""
+    slice_oom_kills: int = 0  # at the start
 
 
 def save_identity(directory: Path, monitor_pid: int, pid: int) -> MonitoredProcess:
     """Record a monitor and its process in the directory, and return them."""
     start_time = pidfd.start_time(monitor_pid) or 0
-    identity = MonitorIdentity(monitor_pid, start_time, pid, memory_cgroup(pid))
+    cgroup = memory_cgroup(pid)
+    identity = MonitorIdentity(monitor_pid, start_time, pid, cgroup, count_slice_kills(cgroup))
     (directory / _IDENTITY_FILE).write_bytes(msgspec.json.encode(identity))
     return MonitoredProcess(directory, monitor_pid, start_time, pid)
 
@@ -43,11 +50,14 @@ def read_identity(directory: Path) -> MonitorIdentity | None:
 def was_oom_killed(directory: Path) -> bool:
     """Return whether the OOM killer has killed a process of the container."""
     # The monitor may miss the OOM event if the exit follows immediately, so also check the cgroup's
-    # oom_kill counter. The cgroup exists until the runtime deletes it.
+    # oom_kill counter. The cgroup exists until the runtime deletes it, unless it is systemd's.
     if (directory / "oom").exists():
         return True
     identity = read_identity(directory)
-    return identity is not None and has_oom_kill(identity.memory_cgroup)
+    return identity is not None and (
+        has_oom_kill(identity.memory_cgroup)
+        or was_killed_in_scope(identity.memory_cgroup, identity.pid, identity.slice_oom_kills)
+    )
 
 
 def send_command(directory: Path, message: str) -> None:

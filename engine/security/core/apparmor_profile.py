@@ -5,13 +5,18 @@ Source:  apparmor.d(5).
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import re
+from collections.abc import Collection, Iterable
 
 from api.errors import InvalidArgument
+from api.types.containers import HostConfig
+from engine.core.runtime.mount_record import MountRecord
+from engine.core.runtime.oci_security import MASKED_PATHS, READONLY_PATHS, parse_security_options
 
 DEFAULT_PROFILE = "skep-default"
 DOCKER_PROFILE = "docker-default"
 UNCONFINED = "unconfined"
+_KERNEL_PATH = re.compile(r"/(proc|sys(?!/fs/cgroup))(/|$)")
 
 # It has no includes, so that it needs only the parser and means the same on every distribution.
 PROFILE_TEXT = """\
@@ -69,4 +74,28 @@ def choose_profile(requested: str, loaded: Collection[str] | None, *, is_privile
         return DEFAULT_PROFILE
     raise InvalidArgument(
         f"the AppArmor profile {requested} is not loaded: load it with apparmor_parser -r FILE"
+    )
+
+
+def has_conflicting_grant(host_config: HostConfig, mounts: Iterable[MountRecord]) -> bool:
+    """Return whether a container was explicitly given access that the default profile denies.
+
+    Such containers worked before there was a default profile, and therefore get none. A restricted
+    user needs an entitlement, or a host path in the scope, for each of these grants.
+    """
+    options = parse_security_options(host_config.SecurityOpt, no_new_privileges=False)
+    capabilities = {name.upper().removeprefix("CAP_") for name in host_config.CapAdd or []}
+    protected = (
+        (host_config.MaskedPaths, MASKED_PATHS),
+        (host_config.ReadonlyPaths, READONLY_PATHS),
+    )
+    return (
+        bool(capabilities & {"ALL", "SYS_ADMIN"})
+        or host_config.PidMode == "host"
+        or bool(options.seccomp)  # it may allow mounts in a user namespace
+        or any(paths is not None and set(defaults) - set(paths) for paths, defaults in protected)
+        or any(
+            _KERNEL_PATH.match(mount.source) and _KERNEL_PATH.match(mount.destination)
+            for mount in mounts
+        )
     )

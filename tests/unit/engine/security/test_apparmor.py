@@ -6,6 +6,7 @@ import pytest
 
 from api.errors import Internal, InvalidArgument
 from api.types.containers import HostConfig
+from engine.core.runtime.mount_record import MountRecord
 from engine.security.apparmor import AppArmor
 from tests.fakes.clock import FakeClock
 
@@ -52,12 +53,24 @@ async def test_requested_profile_is_never_dropped(tmp_path):
     assert await apparmor.resolve_profile(DOCKER_DEFAULT) == "docker-default"
 
 
-async def test_container_that_could_mount_before_an_upgrade_still_can(tmp_path):
-    resolve, admin = (
-        install_parser(tmp_path, LOAD).resolve_profile,
-        HostConfig(CapAdd=["sys_admin"]),
-    )
+def bind(source: str, destination: str) -> list[MountRecord]:
+    return [MountRecord(kind="bind", source=source, destination=destination)]
 
-    assert await resolve(admin, ran_without_profile=True) == ""
-    assert await resolve(admin) == "skep-default"
-    assert await resolve(HostConfig(), ran_without_profile=True) == "skep-default"
+
+@pytest.mark.parametrize(
+    ("arguments", "profile"),
+    [
+        ([HostConfig(CapAdd=["cap_sys_admin"])], "unconfined"),
+        ([HostConfig(PidMode="host")], "unconfined"),
+        ([HostConfig(ReadonlyPaths=[])], "unconfined"),
+        ([HostConfig(SecurityOpt=["seccomp=unconfined"])], "unconfined"),
+        ([HostConfig(), bind("/sys/class/gpio", "/sys/class/gpio")], "unconfined"),
+        ([HostConfig(), [], "unconfined"], "unconfined"),
+        ([HostConfig(), [], "skep-default"], "skep-default"),
+        ([HostConfig(), bind("/srv/web", "/sys/class")], "skep-default"),
+        ([HostConfig(CapAdd=["NET_ADMIN"], SecurityOpt=["seccomp=builtin"])], "skep-default"),
+        ([DOCKER_DEFAULT, bind("/sys", "/sys")], "skep-default"),
+    ],
+)
+async def test_default_profile_does_not_take_an_explicit_grant_away(tmp_path, arguments, profile):
+    assert await install_parser(tmp_path, LOAD).resolve_profile(*arguments) == profile
