@@ -117,7 +117,7 @@ class EngineExecutor:
     ) -> str:
         """Create the container."""
         if self._env.settings.current.is_rootless:
-            from agent.rootless.task_ports import check_ingress_ports  # noqa: PLC0415 - usually off
+            from engine.rootless.task_ports import check_ingress_ports  # noqa: PLC0415 - rare
 
             reservations = self._env.networks.reservations
             check_ingress_ports(container.ports, reservations, self._overlay.published_ports)

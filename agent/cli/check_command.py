@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import ctypes
 import importlib.util
 import platform
 import shutil
@@ -19,6 +18,7 @@ from agent.core.requirements import (
     find_missing,
     format_install_command,
 )
+from agent.startup.programs import detect_programs
 from api.errors import Unsupported
 from client.command import Command
 from engine.gateway.haproxy.process import find_binary
@@ -107,21 +107,6 @@ def _check_haproxy() -> str:
 def _format_missing(requirement: HostRequirement) -> str:
     kind = "missing" if requirement.is_required else "not found"
     return f"{kind:<10} {' or '.join(requirement.any_of)}: {requirement.purpose}"
-
-
-def detect_programs() -> set[str]:
-    """Return the names of the programs and libraries in `PROGRAMS` that are installed."""
-    available = set()
-    for name in (name for requirement in PROGRAMS for name in requirement.any_of):
-        if ".so." in name:
-            try:
-                ctypes.CDLL(name)
-            except OSError:
-                continue
-            available.add(name)
-        elif shutil.which(name) or shutil.which(name, path="/usr/libexec/docker"):
-            available.add(name)
-    return available
 
 
 def _detect_kernel_features() -> set[str]:

@@ -12,7 +12,6 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-from agent.cli.check_command import detect_programs
 from agent.core import requirements
 from agent.rootless.core.prerequisites import (
     APPARMOR_SYSCTL,
@@ -23,6 +22,7 @@ from agent.rootless.core.prerequisites import (
     explain_namespace_failure,
     list_problems,
 )
+from agent.startup.programs import detect_programs
 from agent.startup.remapping import find_free_range, parse_subordinate_ids
 from api.errors import Unsupported
 from engine.adapters.network.sysctl import read_sysctl
