@@ -103,6 +103,13 @@ def test_implemented_operation_responds(daemon: Node, row: dict[str, str]) -> No
     if row["operation"] == "ImageCreate":
         target += "?fromImage=127.0.0.1:1/nobody&tag=1"
     content: object = {} if row["method"] == "POST" else None
+    # Without a registry's address, these three would ask Docker Hub.
+    if row["operation"] == "DistributionInspect":
+        target = "/distribution/127.0.0.1:1/nobody/json"
+    if row["operation"] == "ImageSearch":
+        target += "?term=127.0.0.1:1/nobody"
+    if row["operation"] == "SystemAuth":
+        content = {"serveraddress": "127.0.0.1:1"}
     if row["operation"] == "SwarmInit":
         content = {"AdvertiseAddr": "nobody:nobody"}  # `{}` would turn the daemon into a manager
 
