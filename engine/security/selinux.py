@@ -104,8 +104,9 @@ class SELinux:
 
 def _label_layers(env: ContainersEnv, record: ContainerRecord, label: str) -> None:
     """Make the layers readable: mprotect(2) checks the file below the overlay, not the mount."""
-    for chain_id in set(record.chain_ids).union(*(mount.chain_ids for mount in record.mounts)):
-        path = str(env.images.snapshotter.layer_path(chain_id))
+    chain_ids = set(record.chain_ids).union(*(mount.chain_ids for mount in record.mounts))
+    _, layers = env.images.snapshotter.rootfs_paths(record.id, [*chain_ids])
+    for path in map(str, layers):
         if read_label(path) != label:
             relabel_tree(path, label)
 
