@@ -1,4 +1,4 @@
-"""Admit the container of a task. Managers have judged all but the node's volumes and images."""
+"""Admit the container of a task. Managers have judged all but the node's mounts and images."""
 
 from __future__ import annotations
 
@@ -11,9 +11,11 @@ from msgspec.structs import replace
 from api.access.fields.mounts import list_target_requirements
 from api.access.fields.references import check_reference
 from api.access.scopes import ScopeIndex, build_implied_scope
+from api.data_root import has_counterpart
 from api.errors import NoSuchImage, PermissionDenied
 from api.references import parse_normalized
 from api.types.assignments import Confinement
+from engine.access.core.fields import list_resolved_mount_requirements
 from engine.access.holdings import (
     list_anonymous_volume_users,
     list_holdings,
@@ -65,11 +67,13 @@ class TaskAdmission:
         return record if scope is None else confine(self.env, record, scope)
 
     def check(self, record: ContainerRecord) -> None:
-        """Check the task's volumes and images. Errors: PermissionDenied."""
-        targets = {clean_path(mount.Target) for mount in record.host_config.Mounts or ()}
+        """Check the task's mounts and images. Errors: PermissionDenied."""
+        requested = {clean_path(mount.Target): mount for mount in record.host_config.Mounts or ()}
         for mount in record.mounts:
-            if mount.anonymous and mount.destination not in targets:
+            if mount.anonymous and mount.destination not in requested:
                 _check_image_volume(mount)
+            if mount.kind == "bind" and (request := requested.get(mount.destination)):
+                self._check_redirect(record.stack, clean_path(request.Source or ""), mount)
             self._check_volume(record, mount)
         if privilege := self._find_privilege(record):
             images = {mount.source: mount.image_id for mount in record.mounts if mount.image_id}
@@ -79,6 +83,17 @@ class TaskAdmission:
                         f"any deployer can move the local tag {ref}, so a task with {privilege} "
                         "cannot use it: push the image to a registry, or name it by its id"
                     )
+
+    def _check_redirect(self, stack: str, requested_source: str, mount: MountRecord) -> None:
+        """Check the path that `docker-paths` chose, since managers saw only the requested one."""
+        scope = self.scopes.by_stack.get(stack)
+        is_redirected = has_counterpart(requested_source) and mount.source != requested_source
+        if scope and is_redirected and list_resolved_mount_requirements(mount, scope):
+            raise PermissionDenied(
+                f"this node redirects {requested_source} to {mount.source}, and the host-paths of "
+                f"the scope {scope.Name} do not allow this mount: write {mount.source} in the "
+                "service's mount, so that the managers can check it"
+            )
 
     def _check_volume(self, record: ContainerRecord, mount: MountRecord) -> None:
         volume = self.env.volumes.store.find(mount.volume)

@@ -1,5 +1,7 @@
 """The volumes, images and networks of tasks that restricted users may have written."""
 
+import dataclasses
+
 import pytest
 from msgspec.structs import replace
 
@@ -7,7 +9,7 @@ from api.errors import NoSuchImage, PermissionDenied
 from api.socket_labels import CONTAINER_ROLE, CONTAINER_SCOPE
 from api.types.assignments import Confinement
 from api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
-from tests.fakes.node_api import POLICY, STACK_LABEL
+from tests.fakes.node_api import POLICY, STACK_LABEL, WEB
 from tests.unit.engine.access.harness import BIND_OPTIONS, add_image, create_task
 
 
@@ -109,3 +111,20 @@ async def test_task_without_networks_gets_the_bridge_of_its_scope(api):
     record = api.env.store.get(await create_task(api, owner="blog"))
 
     assert (record.stack, list(record.requested_endpoints)) == ("blog", ["web.bridge"])
+
+
+@pytest.mark.parametrize("subpath", ["", "/volumes"])
+async def test_redirected_mount_needs_the_real_path_among_the_scopes_host_paths(api, subpath):
+    settings = api.env.settings
+    settings.current = dataclasses.replace(settings.current, docker_paths=True)
+    written, real = f"/var/lib/docker{subpath}", f"{settings.current.data_root}{subpath}"
+    mount = Mount(Type="bind", Source=written, Target="/data/")
+    api.env.files.present.update({real, f"{real}/docker/containers"})
+
+    for paths in ([], [written], [written, f"{real}:ro"]):
+        api.source.policy = replace(POLICY, Scopes=[replace(WEB, HostPaths=paths)])
+        with pytest.raises(PermissionDenied, match=f"redirects {written} to {real}"):
+            await create_task(api, mount)
+
+    await create_task(api, replace(mount, ReadOnly=True))
+    await create_task(api, mount, owner="unscoped")
