@@ -45,6 +45,7 @@ class Storage:
         self.fault_rate = 0.0
         self.delay_s = 0.05
         self.is_away = False
+        self.has_readers = False
         self.modes = {}
         self.attached = defaultdict(set)
         self.mounted = defaultdict(set)
@@ -90,9 +91,10 @@ class Storage:
     def check(self, name):
         mode, users = self.modes.get(name, VolumeAccessMode()), self.users[name].values()
         attached, writer_count = self.attached[name], sum(is_writer for _, is_writer in users)
+        is_exclusive = mode.Scope == "single" or (mode.Sharing != "all" and not self.has_readers)
         faults = {
             "deleted while attached": attached and name not in self.modes,
-            "attached to two nodes": mode.Scope == "single" and len(attached) > 1,
+            "attached to two nodes": is_exclusive and len(attached) > 1,
             "mounted but not attached": self.mounted[name] - attached,
             "used but not mounted": {node for node, _ in users} - self.mounted[name],
             "shared": mode.Sharing == "none" and len(users) > 1,
@@ -249,6 +251,7 @@ class VolumeCluster(Cluster):
         self.wait(1)
 
     def deploy(self, name, *sources, replicas=1, is_read_only=False, **fields):
+        self.storage.has_readers |= is_read_only
         mounts = [
             Mount(Type="cluster", Source=source, Target=f"/{index}", ReadOnly=is_read_only)
             for index, source in enumerate(sources)

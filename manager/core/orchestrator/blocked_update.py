@@ -25,10 +25,6 @@ from manager.core.scheduler.requirements import (
 )
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
-from process.lazy_imports import lazy_imports
-
-with lazy_imports():
-    from manager.volumes.core import placement as volume_placement
 
 _BLOCKED = "start-first cannot start a new task while the old task"
 
@@ -53,8 +49,10 @@ def explain_blocked_update(view: View | Transaction, service: Service) -> str:
 
 def _explain_volume(view: View | Transaction, service: Service, sample: Task) -> str:
     if list_cluster_mounts(sample.spec):
+        from manager.volumes.core import placement  # noqa: PLC0415 - off in most clusters
+
         for old in _find_outdated_tasks(view, service).values():
-            if name := volume_placement.find_contested_volume(view, old, sample):
+            if name := placement.find_contested_volume(view, old, sample):
                 return f"{_BLOCKED} has the volume {name}: use --update-order stop-first"
     return ""
 

@@ -35,7 +35,7 @@ def find_obstacle(volume: Volume, node_id: str, *, is_writer: bool) -> Publicati
         is_here = publication.node_id == node_id
         if (
             sharing == "none"
-            or (sharing == "onewriter" and is_writer and any(publication.tasks.values()))
+            or (sharing == "onewriter" and is_writer and _may_write(publication))
             or (not publication.tasks if is_here else is_single_node(volume))
         ):
             return publication
@@ -92,5 +92,10 @@ def with_publication(volume: Volume, publication: Publication) -> Volume:
 
 
 def _is_exclusive(volume: Volume, publication: Publication) -> bool:
-    has_only_writer = volume.mode.Sharing == "onewriter" and any(publication.tasks.values())
+    has_only_writer = volume.mode.Sharing == "onewriter" and _may_write(publication)
     return is_single_node(volume) or has_only_writer
+
+
+def _may_write(publication: Publication) -> bool:
+    """Return whether a node has a writer, or is unmounting and may still flush a writer's data."""
+    return not publication.tasks or any(publication.tasks.values())
