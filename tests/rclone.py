@@ -46,12 +46,14 @@ def pack_rclone(directory):
         target = directory / "rootfs" / path.lstrip("/")
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(path, target)
+    # After a crash, rclone 1.60 hangs while it restores the mounts of its saved state.
+    arguments = [*_build_arguments("/run/docker/plugins/plugin.sock", "/mnt"), "--forget-state"]
     return pack_plugin(
         directory,
         "rclone",
         "volumedriver",
         program=rclone,
-        entrypoint=["/plugin", *_build_arguments("/run/docker/plugins/plugin.sock", "/mnt")],
+        entrypoint=["/plugin", *arguments],
         env=[{"name": "RCLONE_VERBOSE", "value": "0", "settable": ["value"]}],
         network={"type": "host"},
         linux={"capabilities": ["CAP_SYS_ADMIN"], "devices": [{"path": "/dev/fuse"}]},

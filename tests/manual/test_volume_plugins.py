@@ -79,10 +79,10 @@ def test_service_keeps_its_data_on_three_nodes(swarm, registry, server, tmp_path
                     return True
         return False
 
-    for step in ("create", "move", "move", "move"):
+    for commands in (example("volumes.md", "create"), *[example("volumes.md", "move")] * 3):
         if len(visited) == len(swarm):  # the last move returns to the first node
             manager.docker("node", "update", "--availability=active", visited[0])
-        shell.run(manager, f"SERVER={server}\n" + example("volumes.md", step))
+        shell.run(manager, f"SERVER={server}\n" + commands)
         wait_until(has_moved_with_its_files, "the task on a new node", 60)
         wait_until(lambda: running_tasks(manager, "diary"), "the task's status")
 
@@ -93,13 +93,15 @@ def test_service_keeps_its_data_on_three_nodes(swarm, registry, server, tmp_path
     assert manager.docker("service", "ls", "--format={{.Name}}").stdout == "diary\n"
 
 
-def test_crashed_plugin_mounts_its_volume_again(swarm):
+def test_crashed_plugin_mounts_its_volume_again(swarm, server):
     host = next(host for host in swarm if host.get("/containers/json"))
     pids = map(int, run("ip", "netns", "pids", host.network.namespace(host.number)).split())
 
     os.kill(next(pid for pid in pids if read_cmdline(pid).startswith(b"/plugin\0")), signal.SIGKILL)
 
-    read = ("run", "--rm", "--network=none", "-v", "diary:/data", "busybox", "ls", "/data")
+    driver = f"volume-driver=rclone,volume-opt=type=webdav,volume-opt=webdav-url={server}"
+    mount = f"--mount=src=diary,dst=/data,{driver},volume-opt=dir-cache-time=0s"
+    read = ("run", "--rm", "--network=none", mount, "busybox", "ls", "/data")
     wait_until(lambda: host.hostname in host.docker(*read, check=False).stdout, "the files")
 
 
