@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from api.references import parse_normalized
 from api.types.images import ImageDeleteItem, ImagesPruneReport
@@ -14,6 +14,7 @@ from engine.core.images.image_filters import (
     parse_until_filter,
 )
 from engine.images.env import ImagesEnv
+from engine.images.record import ImageRecord
 from engine.images.release import release
 from engine.images.remove import delete_image
 
@@ -31,9 +32,7 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
     used_image_ids = _find_used_image_ids(env)
     deleted: list[ImageDeleteItem] = []
     reclaimed_bytes = 0
-    for image in env.store.all():
-        if env.store.find(image.id) is None or env.store.indexes.find_index_references(image.id):
-            continue  # already deleted with its index, or still listed in an index
+    for image in _iter_unlisted_images(env):
         names = [parse_normalized(reference) for reference in env.store.references(image.id)]
         is_dangling = not any(name.tag for name in names)
         fields = ImageFilterFields(image.created, image.config.Labels or {})
@@ -54,6 +53,21 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
     await release(env, [], [])  # garbage-collect the blobs of removed indexes
     env.events.publish("image", "prune", "", {"reclaimed": str(reclaimed_bytes)}, env.event_owner)
     return ImagesPruneReport(deleted or None, reclaimed_bytes)
+
+
+def _iter_unlisted_images(env: ImagesEnv) -> Iterator[ImageRecord]:
+    """Yield the images that no other image's index lists, also once the caller has deleted it."""
+    pending = env.store.all()
+    while True:
+        listed = []
+        for image in pending:
+            if env.store.indexes.find_index_references(image.id):
+                listed.append(image)
+            elif env.store.find(image.id):
+                yield image
+        if len(listed) == len(pending):
+            return
+        pending = listed
 
 
 def _find_used_image_ids(env: ImagesEnv) -> set[str]:

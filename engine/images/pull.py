@@ -198,6 +198,12 @@ async def _pull_one(
     previous = env.store.indexes.get(names[-1])
     previous_ids = {env.store.get_image_id(names[-1]), *(previous.images if previous else ())}
     record = await _fetch_image(env, reference, resolved, plans, names, request, progress)
+    default = env.store.find(env.store.get_image_id(names[-1]) or "")
+    if default and default.platform != record.platform:
+        progress.report_message(
+            f"{reference.familiar} defaults to {format_platform(default.platform)}: "
+            f"select the pulled image with --platform {format_platform(record.platform)}"
+        )
     env.events.publish(
         "image",
         "pull",

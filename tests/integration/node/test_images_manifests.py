@@ -252,3 +252,21 @@ async def test_damaged_attestation_only_warns_in_a_pull(images, registry):
     assert list_available(images, name) == ["amd64"]
     assert await list_attestations(images.env, name) == []
     await save_and_remove(images, name)
+
+
+async def test_one_prune_removes_platforms_that_have_tags_of_their_own(images, name):
+    for architecture in ("s390x", "arm64", "amd64"):
+        await pull_platforms(images, name, architecture)
+        await tag(images.env, name, f"copy:{architecture}", "")
+
+    await prune(images.env, {"dangling": ["false"]})
+
+    assert images.on_disk() == EMPTY_STORE
+
+
+async def test_pull_reports_that_the_name_defaults_to_another_platform(images, name):
+    notice = b"defaults to linux/amd64: select the pulled image with --platform linux/arm64"
+
+    for architecture, is_reported in (("arm64", False), ("amd64", False), ("arm64", True)):
+        stream = await stream_pull(images.env, name, "", architecture, None)
+        assert (notice in b"".join([line async for line in stream])) == is_reported
