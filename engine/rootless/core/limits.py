@@ -1,6 +1,6 @@
-"""Reject the resource limits that a rootless daemon cannot apply.
+"""Reject the resource limits and devices that a rootless daemon cannot apply.
 
-Docker discards them with a warning, but tasks and build steps have no place to show a warning.
+Docker discards such limits with a warning, but tasks and build steps have no place to show one.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ class NoCgroups(InvalidArgument):
 
 def check_delegated(host_config: HostConfig, features: KernelFeatures) -> None:
     """Raise InvalidArgument for a limit that needs root, or a controller that the daemon lacks."""
+    _check_devices(host_config)
     if host_config.OomScoreAdj < min(0, features.oom_score_adj):
         raise InvalidArgument(f"only root may lower OomScoreAdj to {host_config.OomScoreAdj}")
     if host_config.CgroupParent and not features.has_cgroups:
@@ -61,6 +62,17 @@ def check_delegated(host_config: HostConfig, features: KernelFeatures) -> None:
             "rootless daemon lacks: remove the limit, or have root add the controller to "
             "Delegate= of user@.service"
         )
+
+
+def _check_devices(host_config: HostConfig) -> None:
+    """Reject renamed devices: in a user namespace, runc binds the host's device of the new name."""
+    for device in host_config.Devices or ():
+        source, target = device.PathOnHost, device.PathInContainer
+        if target not in ("", source):
+            raise InvalidArgument(
+                f"a rootless daemon cannot rename the device {source}: keep its path, or mount it "
+                f"with -v {source}:{target}"
+            )
 
 
 def _is_limit(value: object) -> bool:

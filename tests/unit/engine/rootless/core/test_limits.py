@@ -3,7 +3,7 @@
 import pytest
 
 from api.errors import InvalidArgument
-from api.types.containers import HostConfig
+from api.types.containers import DeviceMapping, HostConfig
 from engine.core.runtime.kernel_features import KernelFeatures
 from engine.rootless.core.limits import check_delegated
 
@@ -29,3 +29,12 @@ def test_delegated_and_unlimited_values_are_accepted():
 def test_error_names_the_missing_controller(limit, controller):
     with pytest.raises(InvalidArgument, match=f"controller {controller},"):
         check_delegated(HostConfig(**limit), ONLY_MEMORY)
+
+
+def test_device_must_keep_its_path():
+    for path in ("", "/dev/ttyUSB1"):
+        check_delegated(HostConfig(Devices=[DeviceMapping("/dev/ttyUSB1", path)]), ONLY_MEMORY)
+
+    renamed = HostConfig(Devices=[DeviceMapping("/dev/ttyUSB1", "/dev/ttyUSB0")])
+    with pytest.raises(InvalidArgument, match="-v /dev/ttyUSB1:/dev/ttyUSB0"):
+        check_delegated(renamed, ONLY_MEMORY)
