@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-from collections.abc import Collection, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 
 import structlog
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument, SkepError
+from api.errors import InvalidArgument, SkepError, Unavailable
 from api.ids import short_id
 from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.network_options import NoSuchNetworkDriver
@@ -57,6 +57,15 @@ class DriverScopeUnsupported(InvalidArgument):
             f"the network plugin {name} has the scope {scope[:20]!r}, but Skep supports only "
             "plugins with the scope 'local': these also serve swarm networks (--scope swarm)"
         )
+
+
+@contextmanager
+def _require_plugins(network: NetworkRecord) -> Iterator[None]:
+    """Report a missing plugin as unavailable, so that restart policies wait for it."""
+    try:
+        yield
+    except PluginNotFound as error:
+        raise Unavailable(f"network {network.name}: {error.message}") from error
 
 
 class RemoteDriver(PluginDriver):
@@ -127,7 +136,7 @@ class RemoteDriver(PluginDriver):
     ) -> EndpointRecord:
         """Return an endpoint with its addresses and interface; roll back on failure."""
         store, settings = self._env.store, endpoint.settings
-        with ExitStack() as undo:
+        with _require_plugins(network), ExitStack() as undo:
             undo.callback(self.release_endpoint, endpoint)
             if network.ipam_driver:
                 settings = await self._request_addresses(network, endpoint)

@@ -64,7 +64,10 @@ def _check_node_local(spec: NetworkSpec) -> None:
         raise InvalidSpec(f'only one instance of "{driver.Name}" network is allowed')
     # A request with a scope comes from a daemon, which has looked for the plugin.
     if driver.Name not in NODE_LOCAL_DRIVERS and spec.Scope != "swarm":
-        raise InvalidSpec(f"plugin {driver.Name} not supported")
+        raise InvalidSpec(
+            f"plugin {driver.Name} not supported here: run `docker network create --scope swarm` "
+            "on a manager with the plugin, and declare the network as external in a stack"
+        )
     if spec.Ingress:
         raise InvalidSpec("the ingress network must have the driver overlay")
     if driver.Name in NODE_LOCAL_DRIVERS and "encrypted" in driver.Options:

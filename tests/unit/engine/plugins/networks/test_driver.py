@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 from msgspec.structs import replace
 
-from api.errors import Forbidden, InvalidArgument, NoSuchNetwork, SkepError
+from api.errors import Forbidden, InvalidArgument, NoSuchNetwork, SkepError, Unavailable
 from api.types.networks import IPAM, EndpointSettings, IPAMConfig, NetworkCreateRequest
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.connect import connect
@@ -126,6 +126,16 @@ async def node():
     await node.boot()
     yield node
     await node.driver.close()
+
+
+@pytest.mark.parametrize("request_", [FAR, replace(FAR, IPAM=None)])
+async def test_start_without_the_plugin_has_the_error_that_restart_policies_retry(node, request_):
+    await create(node.env, request_)
+    node.plugins.plugins.clear()
+    with pytest.raises(Unavailable, match='network far: plugin "acme" not found'):
+        await node.start()
+    node.plugins.add(node.acme)
+    await node.assert_clean_after_removal()
 
 
 async def test_everything_is_released_in_reverse_order(node):

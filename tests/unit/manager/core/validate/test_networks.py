@@ -46,7 +46,8 @@ def pool(**parts: str) -> dict[str, Any]:
         ),
         (
             {"Name": "a", "DriverConfiguration": {"Name": "weave"}},
-            PREFIX + "plugin weave not supported",
+            PREFIX + "plugin weave not supported here: run `docker network create --scope swarm` "
+            "on a manager with the plugin, and declare the network as external in a stack",
         ),
         (
             {"Name": "a", "Ingress": True, "Attachable": True},
