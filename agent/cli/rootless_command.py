@@ -19,8 +19,6 @@ from agent.rootless.supervisor import lock_instance
 from api.errors import Conflict, Internal, InvalidArgument, SkepError, Unsupported
 from client.command import Command
 
-_SYSTEMCTL_TIMEOUT_S = 240  # more than the unit's own timeouts
-
 
 def _install(_: argparse.Namespace) -> int:
     reject_root()
@@ -86,7 +84,8 @@ def _locate_unit(source: ConfigSource) -> Path:
 
 
 def _run_systemctl(*arguments: str) -> None:
-    if error := try_command("systemctl", "--user", *arguments, timeout_s=_SYSTEMCTL_TIMEOUT_S):
+    # The unit's own timeouts end the wait, and the user may have raised them.
+    if error := try_command("systemctl", "--user", *arguments, timeout_s=None):
         raise Internal(f"systemctl --user {arguments[0]} failed: {error}")
 
 

@@ -40,7 +40,8 @@ def main() -> int:
         _prepare_paths(source)
         config = read_rootless_config(source)
         Path("/run/skep.sock").symlink_to(str(config.addresses[0]).removeprefix("unix://"))
-        settings = replace(config.settings, host_sockets_fd=channel_fd)
+        data_root = _resolve_stably(config.settings.data_root)  # runc rejects symlinks
+        settings = replace(config.settings, data_root=data_root, host_sockets_fd=channel_fd)
         with freeze_imports():
             from agent import daemon  # noqa: PLC0415 - as in `skep daemon`
         daemon.run(replace(config, settings=settings), partial(read_rootless_config, source))
@@ -69,13 +70,21 @@ def _prepare_paths(source: ConfigSource) -> None:
     Path("/etc/docker").symlink_to(Path(source.config_dir).with_name("docker"))
     # Otherwise `-v /etc/app:/data` would create its source in the tmpfs, and lose the data.
     linux.mount(None, "/etc", None, linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY, None)
-    # The symlink's target changes at each start, but containers record the socket's real path.
-    runtime_dirs = Path("/run/user")
-    if runtime_dirs.is_dir():
-        target = runtime_dirs.resolve()
-        runtime_dirs.unlink()
-        runtime_dirs.mkdir()
-        linux.mount(str(target), runtime_dirs, None, linux.MS_BIND | linux.MS_REC, None)
+    _resolve_stably(Path(source.runtime_dir))
+
+
+def _resolve_stably(path: Path) -> Path:
+    """Return a real path that is the same at each start, since containers record such paths.
+
+    RootlessKit links /run/NAME to /run/.roRANDOM/NAME; that link is replaced by a bind mount.
+    """
+    match path.resolve().parts:
+        case ("/", "run", hidden, name, *_) if hidden.startswith(".ro"):
+            link = Path("/run", name)
+            link.unlink()
+            link.mkdir()
+            linux.mount(f"/run/{hidden}/{name}", link, None, linux.MS_BIND | linux.MS_REC, None)
+    return path.resolve()
 
 
 if __name__ == "__main__":

@@ -82,6 +82,10 @@ def _run_as_root(script):
 
 
 def test_user_unit_applies_limits_and_survives_reload_and_restart(session):
+    session.run(f"""
+        mkdir -p .config/systemd/user/skep.service.d; cd $_
+        printf '[Service]\\nTimeoutSec={120 * TIMEOUT_SCALE:.0f}\\n' > emulated.conf
+    """)
     session.run("skep rootless install; docker load -i busybox.tar")
     assert session.run(LIMITED) == LIMITS
     session.run("docker run --rm --memory 16m busybox tail /dev/zero", 137)

@@ -46,6 +46,9 @@ def test_start_refuses_a_file_system_without_user_attributes(host):
 
 
 def test_daemon_with_delegated_cgroup_pauses_stops_and_is_reset(host, cgroup):
+    # The data is behind a symlink, on a disk below /run.
+    host.run("mkdir disk; ln -s /run/media .local")
+    host.run("mkdir /run/media; mount --bind disk /run/media", as_root=True)
     host.start(cgroup=cgroup)
     host.run("""
         docker load -i busybox.tar
@@ -64,7 +67,7 @@ def test_daemon_with_delegated_cgroup_pauses_stops_and_is_reset(host, cgroup):
 
     assert "not a data root" in host.run("skep rootless reset --force --data-root ~/out", 1)
     host.run(example("rootless.md", "reset"))
-    assert list((host.home / ".local/share").iterdir()) == []
+    assert list((host.home / "disk/share").iterdir()) == []
 
 
 @pytest.mark.soak
