@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, TypeVar
@@ -80,6 +81,8 @@ class CsiClient:
             raise CsiOutcomeUnknown(f"{prefix}: the answer is not valid gRPC") from error
         finally:
             writer.transport.abort()
+            with suppress(OSError):
+                await writer.wait_closed()
         reason = unquote(headers.get("grpc-message", "")) or f"no response, gRPC status {status}"
         raise _get_error_type(status)(f"{prefix}: {reason[:_MAX_ERROR_LENGTH]}")
 

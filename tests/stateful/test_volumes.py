@@ -12,6 +12,8 @@ from agent.volumes.core.steps import build_report
 from api.cluster_errors import StaleVersion
 from manager.cluster.nodes.remove import remove_node
 from manager.cluster.services.remove import remove_service
+from manager.core.orchestrator.actions import RejectTask
+from manager.core.orchestrator.apply_actions import apply_action
 from manager.volumes import loop
 from manager.volumes.core import calls, publications
 from tests.stateful.cluster import NODES
@@ -144,23 +146,33 @@ def test_late_attach_of_a_deposed_leader_is_awaited(monkeypatch, expiry_s, viola
         assert cluster.storage.violations == violations
 
 
-BUGS = {
-    "a task's stored state is trusted": (
-        node_volumes,
-        "build_report",
-        lambda volume, state, _: build_report(volume, state, lambda _: False),
-    ),
-    "a removed node is presumed off": (
-        loop,
-        "abandon",
-        lambda volume, nodes, **_: publications.abandon(volume, nodes, is_confirmed=True),
-    ),
-}
+@pytest.mark.parametrize(
+    ("has_bug", "violations"), [(False, []), (True, ["data is written twice"])]
+)
+def test_rejected_writer_keeps_its_volume_until_it_stops(monkeypatch, has_bug, violations):
+    def trust_stored_state(volume, state, _may_run):
+        return build_report(volume, state, lambda _: False)
+
+    if has_bug:
+        monkeypatch.setattr(node_volumes, "build_report", trust_stored_state)
+    with closing(VolumeCluster()) as cluster:
+        cluster.create_volume("data", "multi", "onewriter")
+        cluster.deploy("db", "data", replicas=2)
+        (old,) = cluster.list_tasks()
+        cluster.deploy("web", "data", replicas=3, is_read_only=True)  # they keep it mounted
+
+        cluster.call(cluster.env.store.update(lambda tx: apply_action(tx, RejectTask(old.id, ""))))
+        cluster.wait(10)
+
+        assert len(cluster.list_tasks()) == 4
+        assert cluster.storage.violations == violations
 
 
-@pytest.mark.parametrize("bug", BUGS)
-def test_simulation_finds_a_planted_bug(bug, monkeypatch):
-    monkeypatch.setattr(*BUGS[bug])
+def test_simulation_finds_that_a_removed_node_may_still_run(monkeypatch):
+    def presume_off(volume, nodes, **_):
+        return publications.abandon(volume, nodes, is_confirmed=True)
+
+    monkeypatch.setattr(loop, "abandon", presume_off)
     for seed in range(40):
         with closing(VolumeCluster(seed)) as cluster:
             if simulate(cluster, seed):
