@@ -11,6 +11,7 @@ import structlog
 from agent.tasks.cluster_volumes import LazyNodeVolumes
 from api.errors import SkepError
 from api.types.cluster_volumes import NODE_CAPABILITY
+from engine.containers.record import ContainerRecord
 from engine.wiring import Engine
 from process.clock import Clock
 from process.lazy_imports import lazy_imports, load
@@ -28,8 +29,14 @@ def create_volumes(engine: Engine, clock: Clock) -> LazyNodeVolumes:
         list_users = partial(containers.list_volume_users, engine.containers.store)
         return node_volumes.NodeVolumes(await _load_plugins(engine), list_users, clock)
 
+    def check_start(record: ContainerRecord) -> None:
+        if holders := volumes.list_holders():
+            containers.check_start(engine.containers.store, holders, record)
+
     has_records = _locate_records(engine).exists()
-    return LazyNodeVolumes(create, lambda: has_records or bool(_list_plugins(engine)))
+    volumes = LazyNodeVolumes(create, lambda: has_records or bool(_list_plugins(engine)))
+    engine.containers.start_checks["cluster volumes"] = check_start
+    return volumes
 
 
 async def unmount_volumes(engine: Engine) -> None:

@@ -51,6 +51,10 @@ class LazyNodeVolumes:
         if self._volumes is not None:
             self._volumes.release(task_id)
 
+    def list_holders(self) -> dict[str, list[str]]:
+        """Return the tasks that may run on each publication, by its id."""
+        return {} if self._volumes is None else self._volumes.list_holders()
+
     async def _load(self) -> NodeVolumes:
         if self._volumes is None:
             created = await self._create()

@@ -13,6 +13,7 @@ from agent.core.task_to_container import TaskContainer
 from agent.ports.dispatcher import DispatcherClient
 from agent.volumes.core.mounts import PublishedPath, with_published_paths
 from agent.volumes.core.steps import (
+    STILL_MOUNTED,
     VolumeMountState,
     VolumeStep,
     build_report,
@@ -117,6 +118,13 @@ class NodeVolumes:
         self._admitted_task_ids.discard(task_id)
         self._changed.notify()
 
+    def list_holders(self) -> dict[str, list[str]]:
+        """Return the tasks that may run on each publication, by its id."""
+        return {
+            id_: self._assigned[id_].TaskIDs if id_ in self._assigned else []
+            for id_ in self._states
+        }
+
     async def _wait_for_mount(self, task_id: str, wanted: VolumeAttachment) -> PublishedPath:
         started_s = self._clock.now_s()
         while True:
@@ -185,7 +193,7 @@ class NodeVolumes:
 
     async def _unmount(self, id_: str) -> None:
         if self._list_users(id_):  # such as one with --volumes-from
-            raise Conflict("a running container on the node still mounts the volume")
+            raise Conflict(STILL_MOUNTED)
         await self.plugins.unmount(id_)
         del self._states[id_]
         self._paths.pop(id_, None)

@@ -83,7 +83,8 @@ def _start_drain(api: ApiClient, node: Node, request: DrainRequest) -> DrainStat
 def _format_status(name: str, status: DrainStatus) -> Iterator[str]:
     summary = _SUMMARIES.get(status.State, "the drain was cancelled")
     has_ended = status.State in (DrainState.COMPLETE, DrainState.FORCED)
-    yield f"{name}: {summary}; {status.Message}" if has_ended else f"{name}: {summary}"
+    has_message = has_ended or (status.State == DrainState.STOPPING and not status.Tasks)
+    yield f"{name}: {summary}; {status.Message}" if has_message else f"{name}: {summary}"
     yield from (f"  {task.Name}: {task.Reason}" for task in status.Tasks)
     yield from (f"  {task_name}: stopped at the deadline" for task_name in status.ForcedTasks)
     yield from (f"  {task.Name} is not running: {task.Reason}" for task in status.PendingTasks)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from engine.containers.live import LiveContainers
+from engine.containers.record import ContainerRecord
 from engine.containers.scopes import NodeScopes
 from engine.containers.store import ContainerStore
 from engine.events.bus import EventBus
@@ -59,5 +61,7 @@ class ContainersEnv:
     trust: TrustEnforcer
     plugins: Plugins | None = None
     scopes: NodeScopes = field(default_factory=NodeScopes)
+    # The agent's checks, by name. Each refuses a container's start with a SkepError.
+    start_checks: dict[str, Callable[[ContainerRecord], None]] = field(default_factory=dict)
     apparmor: AppArmor | None = None
     selinux: SELinux | None = None

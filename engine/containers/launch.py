@@ -56,6 +56,8 @@ async def launch(
         await asyncio.shield(live.teardown)
         live.teardown = None
     try:
+        for check in env.start_checks.values():
+            check(record)
         record = await with_apparmor_profile(env, record)
         sandbox, monitored = await _start_process(env, record, live)
         record = _with_running_state(env, record, sandbox, monitored)

@@ -11,10 +11,11 @@ from msgspec.structs import replace
 from api.types.nodes import DrainState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
+from manager.core.objects.volume import Volume
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
-from manager.core.store.tables import NODES, TASKS
+from manager.core.store.tables import NODES, TASKS, VOLUMES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.drain.core.lifecycle import advance_drain
@@ -39,7 +40,8 @@ class DrainLoop:
 
     async def run(self) -> None:
         """Advance drains until cancelled."""
-        await run_controller(self, self._store, self._clock, WatchFilter(NODES), WatchFilter(TASKS))
+        filters = WatchFilter(NODES), WatchFilter(TASKS), WatchFilter(VOLUMES)
+        await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
         """Find the nodes that are being drained."""
@@ -48,7 +50,7 @@ class DrainLoop:
             self._track(node)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Enqueue a draining node that has changed, or whose task has."""
+        """Enqueue a draining node that has changed, or whose tasks or volumes may have."""
         match event.object:
             case Node(id=node_id) if event.action is Action.REMOVE:
                 self._draining.pop(node_id, None)
@@ -56,6 +58,8 @@ class DrainLoop:
                 self._track(node)
             case Task(node_id=node_id) if node_id in self._draining:
                 self._changed_ids.add(node_id)
+            case Volume():
+                self._changed_ids.update(self._draining)
 
     async def reconcile(self) -> float:
         """Advance the drains that are due; return the delay until the next deadline."""
@@ -93,5 +97,5 @@ def _advance(tx: Transaction, node_id: str, now_ns: int) -> Node | None:
     node = tx.nodes.get(node_id)
     if node is None:
         return None
-    drain = advance_drain(node, tx.tasks.by(node=node_id), now_ns)
+    drain = advance_drain(node, tx.tasks.by(node=node_id), tx.volumes.by(node=node_id), now_ns)
     return None if drain == node.drain else tx.nodes.update(replace(node, drain=drain))

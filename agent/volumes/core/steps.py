@@ -9,10 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import Enum, auto
+from typing import Final
 
 from msgspec import Struct
 
 from api.types.cluster_volumes import AssignedVolume, PublishState, VolumeReport
+
+NO_TASK: Final = ""  # the task id of a plain container, such as one with --volumes-from
+STILL_MOUNTED: Final = "a running container on the node still mounts the volume"
 
 
 class VolumeStep(Enum):
@@ -53,13 +57,18 @@ def build_report(
 
     may_run: whether a task's container runs or is about to, whatever the managers believe.
     """
+    released_ids = [task_id for task_id in volume.EndedTaskIDs if not may_run(task_id)]
+    error = state.error
+    # The next writer of such a volume waits only for the release, not for an unmount.
+    if released_ids and volume.AccessMode.Sharing == "onewriter" and may_run(NO_TASK):
+        released_ids, error = [], STILL_MOUNTED
     report = VolumeReport(
         ID=volume.ID,
         VolumeID=volume.VolumeID,
-        ReleasedTaskIDs=[task_id for task_id in volume.EndedTaskIDs if not may_run(task_id)],
+        ReleasedTaskIDs=released_ids,
         IsUnmounted=volume.State is PublishState.PENDING_NODE_UNPUBLISH
         and not state.may_be_mounted,
-        Err=state.error,
+        Err=error,
     )
     is_new = report.ReleasedTaskIDs or report.IsUnmounted or report.Err != volume.NodeErr
     return report if is_new else None

@@ -13,6 +13,7 @@ from manager.cluster.services.references import (
     check_content_rights,
     check_ports,
     check_references,
+    list_mount_type_warnings,
     resolve_networks,
 )
 from manager.core.cron_schedule import parse_schedule
@@ -87,4 +88,5 @@ def add_service(
     record_revision(tx, None, service, author)
     warnings += describe_older_versions(tx, resolved.TaskTemplate)
     warnings += describe_expired_references(tx, resolved.TaskTemplate)
+    warnings += list_mount_type_warnings(tx, resolved.TaskTemplate)
     return [*warnings, *list_address_warnings(resolved, tx.nodes)]

@@ -12,6 +12,7 @@ from api.node_networks import find_predefined_network
 from api.types.cluster_networks import NetworkAttachmentConfig, PortConfig, PublishMode
 from api.types.container_spec import ContainerSpec
 from api.types.services import ServiceSpec
+from api.types.tasks import TaskSpec
 from manager.access.core.sockets import check_socket_grant
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
@@ -109,6 +110,16 @@ def _check_contents_exist(tx: Transaction, container: ContainerSpec) -> None:
 
 def _get_reference_name(stored: Secret | Config | None) -> str | None:
     return None if stored is None else get_original_name(stored)
+
+
+def list_mount_type_warnings(tx: Transaction, task: TaskSpec) -> list[str]:
+    """Warn of mounts that name a cluster volume, but would get a volume of the node."""
+    return [
+        f"the mount at {mount.Target} uses a volume of each node, not the cluster volume "
+        f"{mount.Source}: give the mount the type cluster"
+        for mount in (task.ContainerSpec.Mounts if task.ContainerSpec else ())
+        if mount.Type == "volume" and mount.Source and tx.volumes.find(name=mount.Source)
+    ]
 
 
 def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:

@@ -28,6 +28,7 @@ from manager.cluster.services.references import (
     check_content_rights,
     check_ports,
     check_references,
+    list_mount_type_warnings,
     resolve_networks,
 )
 from manager.cluster.services.refs import resolve_service
@@ -143,6 +144,7 @@ def store_update(
         *certificate_warnings,
         *describe_older_versions(tx, stored.spec.TaskTemplate),
         *describe_expired_references(tx, stored.spec.TaskTemplate),
+        *list_mount_type_warnings(tx, stored.spec.TaskTemplate),
         *admit_route_change(tx, service.spec, stored),
         *admit_rollout(tx, stored, previous_rollout),
         *_warn_if_blocked(tx, stored),

@@ -6,6 +6,8 @@
 
 In `moving`, the tasks of replicated services leave. In `stopping`, no task may stay. Tasks of
 global services therefore stop last: they often serve the other tasks, as proxies or log collectors.
+The drain ends once the node has also unmounted its cluster volumes: a node that is switched off
+earlier would keep them.
 """
 
 from __future__ import annotations
@@ -15,10 +17,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from api.types.cluster_volumes import PublishState
 from api.types.nodes import DrainState, NodeAvailability
 from api.types.tasks import UNHEALTHY, TaskState
 from manager.core.objects.node import Node, NodeDrain
 from manager.core.objects.task import Task
+from manager.core.objects.volume import Volume
 from manager.core.orchestrator.view import is_up
 
 DEFAULT_DEADLINE_NS: Final = 300 * 10**9
@@ -42,8 +46,10 @@ def follow_availability(node: Node, availability: str, now_ns: int) -> NodeDrain
     return replace(node.drain, state=DrainState.CANCELLED, ended_ns=now_ns)
 
 
-def advance_drain(node: Node, tasks: Iterable[Task], now_ns: int) -> NodeDrain | None:
-    """Return a node's drain in the state that its tasks and the time allow.
+def advance_drain(
+    node: Node, tasks: Iterable[Task], volumes: Iterable[Volume], now_ns: int
+) -> NodeDrain | None:
+    """Return a node's drain in the state that its tasks, its volumes and the time allow.
 
     The drain of a down node ends at once, since the node cannot report that its tasks have stopped.
     """
@@ -57,7 +63,7 @@ def advance_drain(node: Node, tasks: Iterable[Task], now_ns: int) -> NodeDrain |
             return drain
         forced = sorted(task.name for task in awaited if task.desired_state <= TaskState.COMPLETE)
         drain = replace(drain, state=DrainState.STOPPING, forced=forced[:_MAX_FORCED_NAMES])
-    if remaining:
+    if remaining or list_mounted_volumes(node, volumes):
         return drain
     state = DrainState.FORCED if drain.forced else DrainState.COMPLETE
     return replace(drain, state=state, ended_ns=now_ns)
@@ -69,6 +75,15 @@ def list_remaining_tasks(node: Node, tasks: Iterable[Task]) -> list[Task]:
         task
         for task in (tasks if is_up(node) else ())
         if task.service_id and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
+    ]
+
+
+def list_mounted_volumes(node: Node, volumes: Iterable[Volume]) -> list[Volume]:
+    """Return the cluster volumes that their node has not given back; [] if the node is down."""
+    return [
+        volume
+        for volume in (volumes if is_up(node) else ())
+        if volume.publications[node.id].state is not PublishState.PENDING_CONTROLLER_UNPUBLISH
     ]
 
 

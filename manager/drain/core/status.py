@@ -12,7 +12,7 @@ from manager.core.orchestrator.view import is_refused_by_scheduler, is_up
 from manager.core.store.query import View
 from manager.core.store.tables import slot_key
 from manager.drain.core import budget
-from manager.drain.core.lifecycle import is_moving_tasks, list_remaining_tasks
+from manager.drain.core.lifecycle import is_moving_tasks, list_mounted_volumes, list_remaining_tasks
 from manager.drain.core.order import explain_stop_first
 from process.times import to_api_time
 
@@ -43,7 +43,7 @@ def describe_drain(view: View, node: Node) -> DrainStatus:
     waiting = [_to_drain_task(task, _explain_stay(view, node, task)) for task in remaining]
     return replace(
         status,
-        Message=_summarize(node, waiting),
+        Message=_summarize(view, node, waiting),
         Tasks=waiting,
         PendingTasks=[
             _to_drain_task(task, task.status.Err) for task in _list_unplaced(view, node, tasks)
@@ -55,10 +55,13 @@ def _leaving_order(task: Task) -> tuple[bool, str, int]:
     return not task.slot, task.service_name, task.slot
 
 
-def _summarize(node: Node, remaining: list[DrainTask]) -> str:
+def _summarize(view: View, node: Node, remaining: list[DrainTask]) -> str:
     if not is_up(node):
         return "the node is down: its containers may run until it reconnects"
     if not remaining:
+        if volumes := list_mounted_volumes(node, view.volumes.by(node=node.id)):
+            error = volumes[0].publications[node.id].node_error
+            return f"unmounting the volume {volumes[0].name}" + (f": {error}" if error else "")
         return "the node has no tasks"
     others = f" ({len(remaining)} tasks remain)" if len(remaining) > 1 else ""
     return f"draining{others}; {remaining[0].Name}: {remaining[0].Reason}"
