@@ -123,6 +123,8 @@ def start_machine(*, is_dockerd: bool) -> Iterator[Machine]:
         if isinstance(host, DockerHost):
             host.packages = DOCKER_26
             host.flags = (*host.flags, "--exec-opt=native.cgroupdriver=cgroupfs")
+        else:  # with JSON logs, the daemon would mount them in this machine's /var/lib/docker
+            host.flags = (*host.flags, "--docker-paths", "--json-log-files=false")
         machine = Machine(host, host.root / "registry")
         config = {
             "version": "0.1",

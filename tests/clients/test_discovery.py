@@ -115,7 +115,9 @@ def cadvisor_command(machine: Machine, location: str) -> tuple[str, ...]:
     binary = str(PROGRAMS / "cadvisor/program")
     if location == "host":
         return binary, f"-docker={machine.host.url}"
-    mounts = ("/:/rootfs", "/sys:/sys", f"{machine.host.socket}:/var/run/docker.sock")
+    mounts = ["/:/rootfs", "/sys:/sys", f"{machine.host.socket}:/var/run/docker.sock"]
+    if "--docker-paths" in machine.host.flags:
+        mounts.append("/var/lib/docker/:/var/lib/docker")  # as in the usual monitoring stacks
     volumes = [f"-v{mount}:ro" for mount in mounts]
     return "docker", "run", "--cgroupns=host", *volumes, IMAGE, f"/rootfs{binary}"
 
