@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
+.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -131,6 +131,11 @@ bench-footprint: test-environment ## measure the memory and start times of a nod
 
 bench-overhead: test-environment ## compare memory, start time and `docker run` with an earlier commit; BASE=COMMIT
 	$(BIN)/python -m bench.overhead $(or $(BASE),HEAD~) $(ARGS)
+
+bench-logs: environment ## measure JSON log files beside dockerd's
+	@packaging/system_packages.sh bench
+	@packaging/other_builders.sh docker-newest
+	$(BIN)/python -m bench.json_logs $(ARGS)
 
 bench-scale: environment ## measure the managers with up to 10,000 simulated agents; ARGS=--help
 	$(BIN)/python -m bench.scale $(ARGS)
