@@ -27,6 +27,7 @@ from engine.core.networks.network_options import DRIVERS as NETWORK_DRIVERS
 from engine.ports.host import HostInfo
 from engine.settings import DEFAULT_POOLS, Settings
 from engine.system.env import SystemEnv
+from process.lazy_imports import InstallationChanged
 from process.times import to_api_time
 from registry.core.endpoints import is_cidr
 
@@ -97,7 +98,10 @@ def adapt_for_buildx(system_info: SystemInfo) -> SystemInfo:
 
 
 async def _describe_plugins(env: SystemEnv) -> PluginsInfo:
-    names = await env.list_plugins() if env.list_plugins else {}
+    try:
+        names = await env.list_plugins() if env.list_plugins else {}
+    except InstallationChanged:  # `skep upgrade --check` needs the rest of the answer just then
+        names = {}
     return PluginsInfo(
         Volume=_PLUGINS.Volume + names.get("volumedriver", []),
         Network=_PLUGINS.Network + names.get("networkdriver", []),
