@@ -58,11 +58,11 @@ def main() -> None:
             stack.callback(daemon.stop)
             servers.append(daemon.start())
             servers[-1].docker("load", stdin=busybox_archive())
-        print(f"| {_LINES:,} lines | Skep | dockerd | times as fast |\n|---|---|---|---|")
+        print(f"| {_LINES:,} lines | Skep | dockerd | ratio |\n|---|---|---|---|")
         for name, script in _CASES.items():
             samples = [[measure_s(server, script) for server in servers] for _ in range(rounds)]
             skep_s, dockerd_s = map(statistics.median, zip(*samples, strict=True))
-            print(f"| {name} | {skep_s:.2f} s | {dockerd_s:.2f} s | {dockerd_s / skep_s:.1f} |")
+            print(f"| {name} | {skep_s:.2f} s | {dockerd_s:.2f} s | {skep_s / dockerd_s:.2f} |")
 
 
 if __name__ == "__main__":
