@@ -17,7 +17,7 @@ from engine.core.logs.log_renderer import PREFIX_BYTES, TIMESTAMP_BYTES
 from engine.core.timestamps import format_utc
 
 # A run of full records with one prefix, or else any single record.
-_RUN = re.compile(rb"(([0-9T:.+-]{35}) (stdout|stderr) F ).*\n(?:\1.*\n)*+|.*\n")
+_RUN = re.compile(rb"(([0-9T:.+-]{35}) (stdout|stderr) F ).*\n(?:\1.*\n|(?!))*+|.*\n")
 _UTC_TIMESTAMP = re.compile(rb"[0-9T:.-]{29}\+00:00")
 _OPENING = b'{"log":"'
 _NEWLINE = rb"\n"
