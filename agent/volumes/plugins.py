@@ -15,6 +15,7 @@ from google.protobuf.message import Message
 from api.errors import Internal, SkepError
 from api.types.cluster_volumes import NODE_CAPABILITY, AssignedVolume, qualify_driver
 from api.types.nodes import NodeCSIInfo, Topology
+from engine.plugins.file_system import access_files
 from engine.ports.plugins import Plugin, Plugins
 from process.atomic_files import replace_file
 from process.tasks import finish_in_thread
@@ -83,20 +84,22 @@ class CsiNodePlugins:
             f"{_PUBLISHED}/{volume.ID}",
         )
 
-        def prepare() -> None:
+        def write_record() -> None:
             self._directory.mkdir(mode=0o700, exist_ok=True)
             record = CsiMountRecord(volume.Name, plugin.name, volume.Info.VolumeID)
             replace_file(self._locate_record(volume.ID), msgspec.json.encode(record))
-            if staged:
-                plugin.host_path(staged).mkdir(parents=True, exist_ok=True)
 
-        await _run_on_disk(prepare)
+        await _run_on_disk(write_record)
+        if staged:
+            await _run_in_plugin(
+                plugin, lambda: plugin.host_path(staged).mkdir(parents=True, exist_ok=True)
+            )
         self._plugins.acquire(plugin.name, f"cluster volume {volume.Name}")
         stage, publish = _build_mount_requests(volume, staged, target)
         if staged:
             await client.call("NodeStageVolume", stage, csi.Empty, _CALL_TIMEOUT_S)
         await client.call("NodePublishVolume", publish, csi.Empty, _CALL_TIMEOUT_S)
-        return str(await _run_on_disk(lambda: plugin.host_path(target)))
+        return str(await _run_in_plugin(plugin, lambda: plugin.host_path(target)))
 
     async def unmount(self, publication_id: str) -> None:
         """Unpublish and unstage a volume, and then delete its record."""
@@ -124,9 +127,9 @@ class CsiNodePlugins:
             for path in (staged, target):
                 with suppress(OSError):  # most plugins remove them
                     plugin.host_path(path).rmdir()
-            self._locate_record(publication_id).unlink()
 
-        await _run_on_disk(clean_up)
+        await _run_in_plugin(plugin, clean_up)
+        await _run_on_disk(self._locate_record(publication_id).unlink)
         self._plugins.release(record.plugin, f"cluster volume {record.name}")
 
     async def _query_info(self, name: str) -> None:
@@ -183,6 +186,13 @@ def _build_mount_requests(
         request.volume_context.update(volume.Info.VolumeContext)
         request.secrets.update(volume.Secrets)
     return stage, publish
+
+
+async def _run_in_plugin(plugin: Plugin, work: Callable[[], T]) -> T:
+    try:
+        return await access_files(plugin.name, work, _INFO_TIMEOUT_S)
+    except OSError as error:
+        raise Internal(f"plugin {plugin.name}: {error.filename}: {error.strerror}") from error
 
 
 async def _run_on_disk(work: Callable[[], T]) -> T:

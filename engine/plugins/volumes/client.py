@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
+import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -13,6 +13,7 @@ from msgspec import Struct
 from api.errors import Internal
 from api.http.bodies import build_json_decoder
 from engine.core.volume import PLUGIN_CAPABILITY
+from engine.plugins.file_system import access_files
 from engine.plugins.volumes.core.protocol import (
     EmptyVolumeMessage,
     PluginVolume,
@@ -94,11 +95,9 @@ class VolumePlugin:
             except PluginUnavailable:
                 return ""
 
-        try:
-            async with asyncio.timeout(self.read_timeout_s):
-                return await asyncio.to_thread(lambda: [*map(translate, volumes)])
-        except TimeoutError:
-            raise PluginUnavailable(self.name, "mount point", "the file system hangs") from None
+        return await access_files(
+            self.name, lambda: [*map(translate, volumes)], self.read_timeout_s
+        )
 
     async def create(self, name: str, options: dict[str, str]) -> None:
         """Create a volume."""
@@ -112,6 +111,8 @@ class VolumePlugin:
         """Mount a volume for a container, and return its path on the host."""
         response = await self._write("Mount", VolumeMountRequest(name, container_id), _decode_path)
         if path := await self.get_path(name, response):
+            # The container's start would wait for a hanging mount point without a limit.
+            await access_files(self.name, lambda: os.path.exists(path), self.read_timeout_s)
             return path
         raise Internal(f"the plugin {self.name} returned no valid mount point for {name}")
 

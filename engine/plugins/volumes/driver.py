@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from api.errors import Conflict, Internal, NoSuchVolume, SkepError
 from api.types.volumes import Volume
 from engine.core.volume import NoSuchVolumeDriver
+from engine.plugins.file_system import access_files, probe_directory
 from engine.plugins.volumes import mounts
 from engine.plugins.volumes.client import VolumePlugin, connect
 from engine.plugins.volumes.core.protocol import check_name
@@ -28,6 +29,8 @@ from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
 
 log = structlog.get_logger(__name__)
+
+_LISTING_TIMEOUT_S = 120.0  # an object store may list a whole bucket for its first entry
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +120,7 @@ class PluginVolumeDriver:
     ) -> None:
         """Populate a mounted volume if it is empty."""
         path = Path(record.mounts[self.env.store.active_mounts(record.name)[-1]])
+        await access_files(record.driver, lambda: probe_directory(path), _LISTING_TIMEOUT_S)
         try:
             await self.env.disk.copy_into(path, subpath, root, destination)
         except Internal as error:
