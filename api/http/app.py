@@ -19,12 +19,21 @@ from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from api.access.control import ALLOW_ALL, AccessControl, PageNotFound
-from api.errors import Forbidden, Overloaded, SkepError, TooManyFailures, Unavailable
+from api.access.operation import Transfer
+from api.errors import (
+    Forbidden,
+    Overloaded,
+    PermissionDenied,
+    SkepError,
+    TooManyFailures,
+    Unavailable,
+)
 from api.http.access_middleware import AccessMiddleware
 from api.http.authentication import AuthenticationGate
 from api.http.bodies import BufferedResponse, EmptyResponse
 from api.http.dispatch import Dispatcher
 from api.http.hijack import get_connection
+from api.http.principals import get_access_request
 from api.http.routing import AnyRouter, RouteModule, RouteSpec
 from api.versions import CURRENT, format_version, split_version
 from process.lazy_imports import InstallationChanged, load
@@ -34,6 +43,7 @@ log = structlog.get_logger(__name__)
 _SLASHES = re.compile(r"/{2,}")
 _DOT_SEGMENT = re.compile(r"/\.(?=/|\Z)")
 _STATUSES_WITHOUT_BODY = frozenset({204, 304})
+_RIGHTS_CHANGED = "the user's rights changed before the response began"
 
 
 LazyRoutes = Mapping[RouteModule, Sequence[str]]
@@ -141,7 +151,7 @@ class ApiMiddleware:
         """Serve one request; never raises.
 
         A request's task is cancelled at server shutdown, or when it loses its rights. Cancellation
-        closes the connection, and is not propagated.
+        closes the connection unless an error can still be sent, and is not propagated.
         """
         if scope["type"] != "http":
             return
@@ -155,8 +165,13 @@ class ApiMiddleware:
         try:
             app = _preprocess(scope) or self._app
             await app(scope, receive, tracking_send)
-        except (ClientDisconnect, ConnectionError, asyncio.CancelledError):
+        except (ClientDisconnect, ConnectionError):
             _abort_connection(scope)
+        except asyncio.CancelledError:
+            if not started and _is_revoked_download(scope):
+                await _send_error(send, PermissionDenied(_RIGHTS_CHANGED))
+            else:
+                _abort_connection(scope)
         except Exception as error:
             failure = _to_skep_error(error)
             if failure.http >= HTTPStatus.INTERNAL_SERVER_ERROR and not isinstance(
@@ -261,6 +276,17 @@ async def _send_error(send: Send, error: SkepError) -> None:
         headers.append((b"retry-after", str(error.retry_after_s).encode()))
     await send({"type": "http.response.start", "status": error.http, "headers": headers})
     await send({"type": "http.response.body", "body": content, "more_body": False})
+
+
+def _is_revoked_download(scope: Scope) -> bool:
+    """Return whether a streaming read has lost its rights.
+
+    A write is cut off instead, because it may have taken effect and a refusal would hide that.
+    """
+    request = get_access_request(scope)
+    if request is None or not request.is_revoked:
+        return False
+    return scope["method"] == "GET" and request.operation.transfer is Transfer.STREAM
 
 
 def _abort_connection(scope: Scope) -> None:

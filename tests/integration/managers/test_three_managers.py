@@ -295,13 +295,17 @@ def test_manager_that_restarts_without_a_leader_keeps_the_last_policy(
     three: list[ManagerProcess],
 ) -> None:
     def get_backup_status() -> int:
-        return last.request("GET", "/cluster/backup", principal=user("ann@host")).status
+        return last.request("GET", "/cluster/backup", principal=ann).status
 
+    ann = user("ann@host")
     *others, last = three
     assert get_backup_status() == 200
     policy = {"Grants": [{"User": "unix:ann", "Role": "viewer", "Scope": "*"}]}
     assert others[0].request("POST", "/cluster/access", policy).status == 200
-    wait_until(lambda: get_backup_status() == 403)
+    # Do not poll the backup: it is a stream, which the policy cuts off when it arrives.
+    can_reveal = "/access/can-i?verb=reveal&kind=cluster"
+    wait_until(lambda: not last.request("GET", can_reveal, principal=ann).json()["IsAllowed"])
+    assert get_backup_status() == 403
     for manager in others:
         manager.kill()
 
