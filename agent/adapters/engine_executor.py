@@ -12,6 +12,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.adapters.interfaces import list_interfaces
+from agent.adapters.start_queues import StartQueues
 from agent.core.connections import count_inbound, parse_exposed_tcp_ports, parse_listening_ports
 from agent.core.host_bindings import has_subnets, resolve_subnets
 from agent.core.task_files import TaskFileMount
@@ -22,7 +23,7 @@ from api.references import parse_normalized
 from api.signals import parse_signal
 from api.types.assignments import Confinement
 from api.types.cluster_networks import PortConfig, PublishMode
-from api.types.containers import ContainerCreateRequest
+from api.types.containers import ContainerCreateRequest, HostConfig
 from engine.containers.api_socket import remount_limited_socket
 from engine.containers.create import Admission, create
 from engine.containers.env import ContainersEnv
@@ -40,12 +41,14 @@ from engine.overlay.state import OverlayState
 from engine.volumes.add_labels import add_labels
 from engine.volumes.inspect import has_volume
 from engine.volumes.unmount import has_plugin_mounts
+from process.lazy_imports import lazy_imports
 from registry.credentials import parse_credentials
+
+with lazy_imports():
+    from engine.rootless import task_ports
 
 log = structlog.get_logger(__name__)
 
-# More simultaneous starts would only compete for the CPUs.
-_MAX_CONCURRENT_STARTS = 8
 # Closing a listener resets the connections in its accept queue, so wait up to 1 s for it to empty.
 # Accepted connections may stay open indefinitely, so they get only 0.2 s to finish short requests.
 _DRAIN_POLL_S = 0.02
@@ -62,7 +65,7 @@ class EngineExecutor:
         self._env = env
         self._overlay = overlay
         self._pulls: dict[str, asyncio.Task[None]] = {}
-        self._start_semaphore = asyncio.Semaphore(_MAX_CONCURRENT_STARTS)
+        self._start_queues = StartQueues(env)
 
     async def ensure_image(
         self,
@@ -117,13 +120,11 @@ class EngineExecutor:
     ) -> str:
         """Create the container."""
         if self._env.settings.current.is_rootless:
-            from engine.rootless.task_ports import check_ingress_ports  # noqa: PLC0415 - rare
-
-            reservations = self._env.networks.reservations
-            check_ingress_ports(container.ports, reservations, self._overlay.published_ports)
+            reservations, published = self._env.networks.reservations, self._overlay.published_ports
+            task_ports.check_ingress_ports(container.ports, reservations, published)
         file_mounts = {file.target: HiddenFile(file.source, file.link) for file in files}
         request = await _with_host_addresses(container.request)
-        async with self._start_semaphore:
+        async with self._start_queues.choose(request.HostConfig or HostConfig()):
             response = await create(
                 self._env,
                 request,
@@ -134,13 +135,16 @@ class EngineExecutor:
                 owner=container.owner,
                 admission=self._get_admission(container.owner, container.confinement),
             )
+        for warning in response.Warnings:
+            log.warning("task.container_warning", container=container.name, warning=warning)
         return response.Id
 
     async def start(self, container_id: str) -> None:
         """Start the container."""
+        record = self._get_record(container_id)
         # The task's assignment includes the addresses, so the engine must not request any.
         self._overlay.preallocated.add(container_id)
-        async with self._start_semaphore:
+        async with self._start_queues.choose(record.host_config, record.requested_endpoints):
             with suppress(NotModified):
                 await start(self._env, container_id)
 
