@@ -14,6 +14,7 @@ from engine.builder.fileops.file_tree import FileTree
 from engine.builder.linter.lint import create_linter
 from engine.builder.plan.builtin_args import INLINE_CACHE, MULTI_PLATFORM, is_enabled
 from engine.builder.plan.steps import LocalFiles, Source, StepFiles
+from engine.builder.progress.events import VertexWarning
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, BuildResult, BuiltImage
 from engine.builder.solver.import_cache import ImportedCache
@@ -97,6 +98,8 @@ async def _build(
         imported_cache = ImportedCache(env, client, journal)
         await imported_cache.load(request.cache_from)
         async with start_job(env, options, client, journal, open_source, imported_cache) as job:
+            for warning in job.executor.warnings:
+                journal.add(VertexWarning(step=definition.vertex_id, short=warning))
             results = await solve(job, plan.steps)
             await env.cache.record_use(job.used_layers, now_ns())
             capture = capture_provenance(

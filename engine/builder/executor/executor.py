@@ -24,7 +24,7 @@ class RunExecutor:
 
     `open_source` returns the files of a local context, download, Git checkout or here-document.
     They stay valid until the build ends. `reset_cache_ids` lists the cache mounts that `--no-cache`
-    has emptied in this build.
+    has emptied in this build. `warnings` name the limits that the kernel cannot apply.
     """
 
     env: BuildEnv
@@ -33,6 +33,7 @@ class RunExecutor:
     open_source: Callable[[Source], Awaitable[FileTree]]
     host_config: HostConfig
     sandboxes: SandboxPool
+    warnings: list[str]
     reset_cache_ids: set[str] = field(default_factory=set)
 
 
@@ -48,8 +49,9 @@ async def start_executor(
     Errors:  InvalidArgument (limits, extra hosts), Forbidden (a missing entitlement), Internal.
     """
     sandboxes = SandboxPool(env.containers)
-    async with limit_resources(env, create_host_config(env.containers, options)) as host_config:
+    step_config, warnings = create_host_config(env.containers, options)
+    async with limit_resources(env, step_config) as host_config:
         try:
-            yield RunExecutor(env, options, client, open_source, host_config, sandboxes)
+            yield RunExecutor(env, options, client, open_source, host_config, sandboxes, warnings)
         finally:
             await run_to_completion(sandboxes.close())

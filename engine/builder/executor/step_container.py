@@ -31,8 +31,8 @@ HOSTNAME = "buildkitsandbox"
 _LOOPBACK = "127.0.0.1"
 
 
-def create_host_config(env: ContainersEnv, options: BuildOptions) -> HostConfig:
-    """Return the host config that all RUN steps of a build share.
+def create_host_config(env: ContainersEnv, options: BuildOptions) -> tuple[HostConfig, list[str]]:
+    """Return the host config that all RUN steps share, and warnings about discarded limits.
 
     Errors:  InvalidArgument (limits, extra hosts); Forbidden (no `network.host` entitlement).
     """
@@ -64,8 +64,7 @@ def create_host_config(env: ContainersEnv, options: BuildOptions) -> HostConfig:
         Ulimits=ulimits,
         Init=False,
     )
-    validated, _ = check_host_config(env, host_config)
-    return validated
+    return check_host_config(env, host_config)
 
 
 def create_container_record(

@@ -6,6 +6,7 @@ import asyncio
 import io
 import tarfile
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ from engine.builder.cache.usage import list_cache_usage
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.exporters.export import export
+from engine.builder.plan.options import StepLimits
 from engine.builder.progress.events import VertexWarning
 from engine.builder.requests import Export
 from engine.builder.snapshots.views import view_layers
@@ -254,6 +256,17 @@ async def test_lint_warnings_are_reported_and_can_fail_the_build(
         await harness.build("# check=error=true\nFROM busybox\nCMD echo hi")
 
     assert [True] == [warning.startswith("JSONArgsRecommended: ") for warning in warnings]
+
+
+async def test_limit_that_the_kernel_lacks_is_named_in_a_warning(harness, monkeypatch) -> None:
+    kernel = harness.env.containers.kernel
+    features = replace(kernel.features(), controllers=kernel.features().controllers - {"memory"})
+    monkeypatch.setattr(kernel, "features", lambda: features)
+
+    await harness.build("FROM busybox\nRUN true", limits=StepLimits(memory_bytes=64 << 20))
+
+    [warning] = [event for event in harness.journal.events if isinstance(event, VertexWarning)]
+    assert "does not support memory limit" in warning.short
 
 
 @pytest.mark.parametrize(
