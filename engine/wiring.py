@@ -44,8 +44,8 @@ from engine.builder.cache.restore import restore_cache as restore_builds
 from engine.builder.env import BuildEnv
 from engine.builder.snapshots.snapshotter import StepSnapshotter
 from engine.builder.wiring import create_build_env
+from engine.containers.cgroups import get_cgroup_driver
 from engine.containers.env import ContainersEnv
-from engine.containers.host_checks import get_cgroup_driver
 from engine.containers.in_use import create_image_ref_lister
 from engine.containers.live import LiveContainers
 from engine.containers.restore import restore as restore_containers

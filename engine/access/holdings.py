@@ -20,8 +20,8 @@ from engine.access.core.fields import (
     list_host_requirements,
     list_resolved_mount_requirements,
 )
+from engine.containers.cgroups import default_cgroupns_mode
 from engine.containers.env import ContainersEnv
-from engine.containers.host_checks import default_cgroupns_mode
 from engine.containers.record import ContainerRecord
 from engine.core.containers.create_checks import joined_container
 from engine.core.runtime.oci_security import READONLY_PATHS, SecurityOptions, masked_paths

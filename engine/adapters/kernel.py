@@ -19,6 +19,10 @@ from engine.core.runtime.cdi import CdiSpec
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_limits import parse_cpuset
 from process import linux
+from process.lazy_imports import lazy_imports
+
+with lazy_imports():
+    from engine.rootless import features as rootless_features
 
 _CGROUP = Path("/sys/fs/cgroup")
 _BINFMT_MISC = Path("/proc/sys/fs/binfmt_misc")
@@ -74,9 +78,7 @@ class LinuxKernel:
     @cached_property
     def _features(self) -> KernelFeatures:
         if linux.IS_ROOTLESS:
-            from engine.rootless.features import restrict_features  # noqa: PLC0415 - usually off
-
-            return restrict_features(read_features())
+            return rootless_features.restrict_features(read_features())
         return read_features()
 
 

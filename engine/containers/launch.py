@@ -13,10 +13,10 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from api.types.networks import EndpointSettings
+from engine.containers.cgroups import with_cgroup_driver
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import write_etc_files
 from engine.containers.events import publish_event
-from engine.containers.host_checks import with_cgroup_driver
 from engine.containers.live import LiveContainer
 from engine.containers.mounts import get_mount_label, prepare_mounts
 from engine.containers.oci_spec import (

@@ -12,9 +12,10 @@ from api.errors import InvalidArgument, NoSuchContainer, NoSuchImage
 from api.ids import new_id, short_id
 from api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig, LogConfig
 from engine.containers.api_socket import redirect_docker_socket
+from engine.containers.cgroups import default_cgroupns_mode
 from engine.containers.endpoints import requests_only_none, resolve_endpoints
 from engine.containers.env import ContainersEnv
-from engine.containers.host_checks import check_host_config, default_cgroupns_mode
+from engine.containers.host_checks import check_host_config
 from engine.containers.links import check_links
 from engine.containers.log_delivery import check_log_driver
 from engine.containers.log_source import render_tag

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from api.errors import Conflict, InvalidArgument
 from api.types.containers import HostConfig
+from engine.containers.cgroups import resolve_cgroups_path
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import etc_paths
-from engine.containers.host_checks import resolve_cgroups_path
 from engine.containers.links import with_link_environment
 from engine.containers.mounts import get_mount_label, pin_init, resolve_sources
 from engine.containers.record import ContainerRecord

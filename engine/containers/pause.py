@@ -8,6 +8,10 @@ from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.teardown import get_runtime
 from engine.core.containers.container_state import LifecycleEvent, apply_event
+from process.lazy_imports import lazy_imports
+
+with lazy_imports():
+    from engine.rootless.core import limits as rootless_limits
 
 
 async def pause(env: ContainersEnv, ref: str) -> None:
@@ -17,9 +21,9 @@ async def pause(env: ContainersEnv, ref: str) -> None:
         record = env.store.get(record.id)
         state = apply_event(record.state, LifecycleEvent.PAUSE, record.id)
         if not env.kernel.features().has_cgroups:
-            from engine.rootless.core.limits import NoCgroups  # noqa: PLC0415 - usually off
-
-            raise NoCgroups("pausing a container, as `docker commit` does without --pause=false,")
+            raise rootless_limits.NoCgroups(
+                "pausing a container, as `docker commit` does without --pause=false,"
+            )
         await env.runtime.pause(get_runtime(env, record.runtime), record.id)
         record = replace(record, state=state)
         await env.store.put(record)

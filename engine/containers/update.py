@@ -7,9 +7,9 @@ from msgspec.structs import replace
 from api.errors import Conflict, Internal, InvalidArgument
 from api.types.containers import HostConfig
 from api.types.update import ContainerUpdateRequest
+from engine.containers.cgroups import check_rootless_limits
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.host_checks import check_rootless_limits
 from engine.containers.oci_spec import lookup_block_devices
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime

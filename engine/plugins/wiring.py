@@ -10,8 +10,8 @@ from api.types.containers import HostConfig
 from engine.adapters.runtime.bundles import BundleDirectories
 from engine.adapters.runtime.conmon import Conmon
 from engine.adapters.runtime.runc import Runc
+from engine.containers.cgroups import resolve_cgroups_path
 from engine.containers.env import ContainersEnv
-from engine.containers.host_checks import resolve_cgroups_path
 from engine.plugins.catalog import PluginCatalog
 from engine.plugins.disk import PluginDisk
 from engine.plugins.env import PluginsEnv

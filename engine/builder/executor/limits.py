@@ -13,7 +13,7 @@ from api.errors import Expired
 from api.types.containers import HostConfig
 from engine.builder.env import BuildEnv
 from engine.builder.executor.cgroup_limits import CgroupLimits
-from engine.containers.host_checks import resolve_cgroups_path
+from engine.containers.cgroups import resolve_cgroups_path
 
 
 @asynccontextmanager

@@ -24,7 +24,7 @@ from engine.builder.executor.step_container import (
 )
 from engine.builder.plan.steps import RunCommand
 from engine.builder.snapshots.mount_points import MountStub
-from engine.containers.host_checks import with_cgroup_driver
+from engine.containers.cgroups import with_cgroup_driver
 from engine.containers.oci_spec import MountedRootfs, lookup_user
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime

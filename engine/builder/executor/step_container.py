@@ -16,9 +16,10 @@ from api.types.containers import ContainerConfig, HostConfig, Ulimit
 from api.types.networks import EndpointSettings
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import RunCommand
+from engine.containers.cgroups import default_cgroupns_mode
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import render_resolv_conf
-from engine.containers.host_checks import check_host_config, default_cgroupns_mode
+from engine.containers.host_checks import check_host_config
 from engine.containers.oci_spec import MountedRootfs, gather_spec_input, with_apparmor_profile
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import LifecycleState
