@@ -1,8 +1,7 @@
-"""The engine's wiring: the only module that chooses adapters and connects the parts."""
+"""The engine's wiring: choose the adapters, and connect the parts."""
 
 from __future__ import annotations
 
-import asyncio
 import threading
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
@@ -18,16 +17,6 @@ from engine.adapters.kernel import LinuxKernel
 from engine.adapters.logs.log_delivery import RemoteLogDelivery
 from engine.adapters.logs.log_files import DiskLogFiles
 from engine.adapters.logs.log_rotator import DiskLogRotator
-from engine.adapters.network.dns_server import DnsServers
-from engine.adapters.network.host_ports import BoundPorts
-from engine.adapters.network.links import KernelLinks
-from engine.adapters.network.nftables import Nftables
-from engine.adapters.network.no_firewall import NoFirewall
-from engine.adapters.overlay.esp import KernelEsp
-from engine.adapters.overlay.health_ports import HealthServers
-from engine.adapters.overlay.overlays import KernelOverlayNamespaces
-from engine.adapters.overlay.sandbox_nft import SandboxNft
-from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.adapters.pinned_paths import BindMountPinner
 from engine.adapters.runtime.bundles import BundleDirectories
 from engine.adapters.runtime.chroot_archiver import ChrootArchiver
@@ -57,17 +46,13 @@ from engine.images.release import release_unused_layers
 from engine.images.release import restore as restore_images
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers, get_upload_limit
-from engine.networks.built_in import add_builtin_drivers
+from engine.network_wiring import create_networks_env, create_overlay_env
 from engine.networks.env import NetworksEnv
 from engine.networks.shut_down import shut_down as shut_down_networks
-from engine.networks.store import NetworkStore
-from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv
-from engine.overlay.gateway import adopt_gateway, detach_gateway
-from engine.overlay.state import OverlayState
+from engine.overlay.gateway import adopt_gateway
 from engine.plugins.catalog import PluginCatalog
 from engine.ports.cluster import ClusterProvider, NoCluster
-from engine.ports.gateway import NodeGateway
 from engine.ports.host import HostInfo
 from engine.ports.records import Records
 from engine.routes import containers, containers_io, system
@@ -82,18 +67,15 @@ from engine.volumes.restore import shut_down as shut_down_volumes
 from engine.volumes.store import VolumeStore
 from process import linux
 from process.clock import Clock, SystemClock
-from process.lazy_imports import lazy_imports, load
+from process.lazy_imports import lazy_imports
 from process.version import installed_version
 from registry.core.manifest import OciPlatform
 from registry.lazy import LazyRegistry
 
 with lazy_imports():
     from engine.docker_files import setup as docker_files
-    from engine.gateway import gateway
-    from engine.gateway.haproxy import proxy
     from engine.plugins import wiring as plugins_wiring
-    from engine.plugins.networks import driver as remote_driver
-    from engine.rootless import host_ports, processes
+    from engine.rootless import processes
     from engine.routes import (
         build,
         buildkit,
@@ -212,11 +194,8 @@ async def _create_engine(
     host = LinuxHost(settings)
     store = ContainerStore(records)
     plugins = PluginCatalog(current.exec_root)
-    networks = _create_networks_env(settings, resources, records, events)
-    networks.drivers.create_plugin_driver = lambda: _create_remote_driver(
-        resources, networks, plugins, records
-    )
-    overlay = _create_overlay_env(settings, resources, networks)
+    networks = create_networks_env(settings, resources, records, events, plugins)
+    overlay = create_overlay_env(settings, resources, networks)
     images = _create_images_env(
         settings, resources, records, events, clock, store, await host.info()
     )
@@ -293,85 +272,6 @@ def _create_volumes_env(
     resources.push_async_callback(disk.close)
     pins = BindMountPinner(current.exec_root / "mounts", current.data_root)
     return VolumesEnv(VolumeStore(records), disk, events, clock, pins, plugins)
-
-
-def _create_networks_env(
-    settings: LiveSettings,
-    resources: AsyncExitStack,
-    records: Records,
-    events: EventBus,
-) -> NetworksEnv:
-    current = settings.current
-    families = current.firewall_families
-    links = KernelLinks(current.exec_root / "netns", filters_loopback=4 in families)
-    resources.callback(links.close)
-    table = current.firewall_table
-    firewall = Nftables(table, families) if families else NoFirewall(table)
-    resources.callback(firewall.close)
-    reservations = (
-        host_ports.RootlessPorts(current.host_sockets_fd) if current.is_rootless else BoundPorts()
-    )
-    resources.callback(reservations.close)
-    name_servers = DnsServers()
-    resources.callback(name_servers.close_all)
-    return NetworksEnv(
-        settings=settings,
-        store=NetworkStore(records),
-        links=links,
-        firewall=firewall,
-        reservations=reservations,
-        events=events,
-        name_servers=name_servers,
-    )
-
-
-async def _create_remote_driver(
-    resources: AsyncExitStack, networks: NetworksEnv, plugins: PluginCatalog, records: Records
-) -> remote_driver.RemoteDriver:
-    await load(remote_driver)
-    driver = remote_driver.RemoteDriver(networks, plugins, records, SystemClock())
-    resources.push_async_callback(driver.close)
-    return driver
-
-
-def _create_overlay_env(
-    settings: LiveSettings, resources: AsyncExitStack, networks: NetworksEnv
-) -> OverlayEnv:
-    """Return the environment of overlay networks, and register all network drivers."""
-    current = settings.current
-    overlays = KernelOverlayNamespaces(current.exec_root / "overlay")
-    resources.callback(overlays.close_socket)
-    nft = SandboxNft()
-    resources.callback(nft.close_all)
-    health = HealthServers()
-    resources.push_async_callback(health.set_counts, {})
-    env = OverlayEnv(
-        networks=networks,
-        settings=networks.settings,
-        store=networks.store,
-        links=networks.links,
-        firewall=networks.firewall,
-        reservations=networks.reservations,
-        name_servers=networks.name_servers,
-        namespaces=overlays,
-        nft=nft,
-        flows=KernelFlows(),
-        encryption=KernelEsp(f"{current.firewall_table}-esp"),
-        state=OverlayState(),
-        health=health,
-    )
-    env.state.load_gateway = lambda: asyncio.to_thread(_create_gateway, env)
-    resources.push_async_callback(detach_gateway, env)
-    add_builtin_drivers(networks, env.flows)
-    networks.drivers.add("overlay", OverlayDriver(env))
-    return env
-
-
-def _create_gateway(env: OverlayEnv) -> NodeGateway:
-    """Return the HTTP gateway. Call this in a thread, since it imports the gateway's modules."""
-    clock, settings = SystemClock(), env.networks.settings.current
-    haproxy = proxy.HaProxy(settings.exec_root / "gateway", clock, settings.monitor_cgroup)
-    return gateway.Gateway(env, haproxy, clock)
 
 
 def _create_containers_env(

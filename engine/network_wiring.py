@@ -1,0 +1,122 @@
+"""Choose the adapters of the engine's networks, overlays and HTTP gateway."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+
+from engine.adapters.network.dns_server import DnsServers
+from engine.adapters.network.host_ports import BoundPorts
+from engine.adapters.network.links import KernelLinks
+from engine.adapters.network.nftables import Nftables
+from engine.adapters.network.no_firewall import NoFirewall
+from engine.adapters.overlay.esp import KernelEsp
+from engine.adapters.overlay.health_ports import HealthServers
+from engine.adapters.overlay.overlays import KernelOverlayNamespaces
+from engine.adapters.overlay.sandbox_nft import SandboxNft
+from engine.adapters.overlay.tracked_flows import KernelFlows
+from engine.events.bus import EventBus
+from engine.networks.built_in import add_builtin_drivers
+from engine.networks.env import NetworksEnv
+from engine.networks.store import NetworkStore
+from engine.overlay.driver import OverlayDriver
+from engine.overlay.env import OverlayEnv
+from engine.overlay.gateway import detach_gateway
+from engine.overlay.state import OverlayState
+from engine.plugins.catalog import PluginCatalog
+from engine.ports.gateway import NodeGateway
+from engine.ports.records import Records
+from engine.settings import LiveSettings
+from process.clock import SystemClock
+from process.lazy_imports import lazy_imports, load
+
+with lazy_imports():
+    from engine.gateway import gateway
+    from engine.gateway.haproxy import proxy
+    from engine.plugins.networks import driver as remote_driver
+    from engine.rootless import host_ports
+
+
+def create_networks_env(
+    settings: LiveSettings,
+    resources: AsyncExitStack,
+    records: Records,
+    events: EventBus,
+    plugins: PluginCatalog,
+) -> NetworksEnv:
+    """Return the environment of networks, which loads the plugins' driver at its first use."""
+    current = settings.current
+    families = current.firewall_families
+    links = KernelLinks(current.exec_root / "netns", filters_loopback=4 in families)
+    resources.callback(links.close)
+    table = current.firewall_table
+    firewall = Nftables(table, families) if families else NoFirewall(table)
+    resources.callback(firewall.close)
+    reservations = (
+        host_ports.RootlessPorts(current.host_sockets_fd) if current.is_rootless else BoundPorts()
+    )
+    resources.callback(reservations.close)
+    name_servers = DnsServers()
+    resources.callback(name_servers.close_all)
+    networks = NetworksEnv(
+        settings=settings,
+        store=NetworkStore(records),
+        links=links,
+        firewall=firewall,
+        reservations=reservations,
+        events=events,
+        name_servers=name_servers,
+    )
+    networks.drivers.create_plugin_driver = lambda: _create_remote_driver(
+        resources, networks, plugins, records
+    )
+    return networks
+
+
+async def _create_remote_driver(
+    resources: AsyncExitStack, networks: NetworksEnv, plugins: PluginCatalog, records: Records
+) -> remote_driver.RemoteDriver:
+    await load(remote_driver)
+    driver = remote_driver.RemoteDriver(networks, plugins, records, SystemClock())
+    resources.push_async_callback(driver.close)
+    return driver
+
+
+def create_overlay_env(
+    settings: LiveSettings, resources: AsyncExitStack, networks: NetworksEnv
+) -> OverlayEnv:
+    """Return the environment of overlay networks, and register all network drivers."""
+    current = settings.current
+    overlays = KernelOverlayNamespaces(current.exec_root / "overlay")
+    resources.callback(overlays.close_socket)
+    nft = SandboxNft()
+    resources.callback(nft.close_all)
+    health = HealthServers()
+    resources.push_async_callback(health.set_counts, {})
+    env = OverlayEnv(
+        networks=networks,
+        settings=networks.settings,
+        store=networks.store,
+        links=networks.links,
+        firewall=networks.firewall,
+        reservations=networks.reservations,
+        name_servers=networks.name_servers,
+        namespaces=overlays,
+        nft=nft,
+        flows=KernelFlows(),
+        encryption=KernelEsp(f"{current.firewall_table}-esp"),
+        state=OverlayState(),
+        health=health,
+    )
+    env.state.load_gateway = lambda: asyncio.to_thread(_create_gateway, env)
+    resources.push_async_callback(detach_gateway, env)
+    add_builtin_drivers(networks, env.flows)
+    networks.drivers.add("overlay", OverlayDriver(env))
+    return env
+
+
+def _create_gateway(env: OverlayEnv) -> NodeGateway:
+    """Return the HTTP gateway. Call this in a thread, since it imports the gateway's modules."""
+    clock, settings = SystemClock(), env.networks.settings.current
+    haproxy = proxy.HaProxy(settings.exec_root / "gateway", clock, settings.monitor_cgroup)
+    return gateway.Gateway(env, haproxy, clock)
