@@ -15,7 +15,7 @@ from manager.core.orchestrator.updater import PAUSED_STATES, get_blocked_reason
 from manager.core.rollout.changes import describe, is_latest_update
 from manager.core.rollout.reasons import is_halted, is_paused_manually
 from manager.core.store.query import View
-from manager.overview.core.finding import FindingSubject, is_recent
+from manager.overview.core.finding import FindingSubject, is_recent, suggest_task_list
 from process.times import from_api_time
 
 
@@ -30,13 +30,12 @@ def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]
             command = f"skep rollout status {name}"
             yield subject.report(Level.WARNING, "rollout-aborted", describe(rollout), command)
     elif status is not None and service.job is None:
-        yield from _check_update_status(subject, status, now_ns)
+        yield from _check_update_status(service, status, now_ns)
 
 
-def _check_update_status(
-    subject: FindingSubject, status: UpdateStatus, now_ns: int
-) -> Iterator[Finding]:
-    list_tasks = f"docker service ps --no-trunc {subject.name}"
+def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) -> Iterator[Finding]:
+    subject = FindingSubject("service", service.spec.Name)
+    list_tasks = suggest_task_list(service.spec)
     if blocked := get_blocked_reason(status):
         message = f"the update is blocked: {blocked}"
         command = f"docker service update --update-order stop-first {subject.name}"

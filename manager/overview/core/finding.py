@@ -8,6 +8,7 @@ from typing import Final
 from msgspec import Struct
 
 from api.types.overview import Finding, FindingLevel
+from api.types.services import ServiceSpec
 from process.printable import sanitize_line
 
 _RECENT_NS: Final = 24 * 3600 * 10**9
@@ -41,3 +42,10 @@ def join_names(names: Sequence[str]) -> str:
     """Return the first few names, and the number of the others."""
     others = len(names) - _MAX_NAMES
     return ", ".join(sorted(names)[:_MAX_NAMES]) + (f" and {others} more" if others > 0 else "")
+
+
+def suggest_task_list(spec: ServiceSpec) -> str:
+    """Return the command that shows a service's tasks, or else the service itself."""
+    if spec.TaskTemplate.PluginSpec is not None:  # `docker service ps` finds no plugin service
+        return f"docker service inspect {spec.Name}"
+    return f"docker service ps --no-trunc {spec.Name}"

@@ -25,7 +25,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import slot_key
 from manager.core.task_summaries import TaskSummaries
 from manager.drain.core.lifecycle import is_healthy
-from manager.overview.core.finding import FindingSubject
+from manager.overview.core.finding import FindingSubject, suggest_task_list
 
 SLOW_START_NS: Final = 5 * 60 * 10**9
 """A task that has not started after this time is a problem, even without an error."""
@@ -97,7 +97,7 @@ def _check_slots(
     elif cause.reason == "slow-start" and dependencies:
         cause = replace(cause, message=f"{_SLOW_START}: waits for {dependencies}")
     name = service.spec.Name
-    command = f"docker service ps --no-trunc {name}"
+    command = suggest_task_list(service.spec)
     if cause.log_task_id:
         command = f"docker service logs --tail 20 {cause.log_task_id}"
     elif cause.reason == "volume":
@@ -127,7 +127,7 @@ def check_credentials(view: View, service: Service) -> list[Finding]:
     else:
         return []
     name = service.spec.Name
-    command = f"docker service ps --no-trunc {name}"
+    command = suggest_task_list(service.spec)
     return [FindingSubject("service", name).report(level, "credentials", message, command)]
 
 

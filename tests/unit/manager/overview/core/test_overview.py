@@ -22,6 +22,7 @@ from api.types.tasks import (
     CREDENTIALS_EXPIRED,
     UNHEALTHY,
     ContainerStatus,
+    PluginSpec,
     RestartPolicy,
     TaskSpec,
     TaskState,
@@ -108,6 +109,15 @@ def test_quorum(reachable: int, total: int, reasons: list[str]) -> None:
 )
 async def test_missing_replica_has_its_cause(tasks: list[Task], finding: str) -> None:
     assert await list_findings(WEB, *tasks) == [finding]
+
+
+async def test_plugin_service_gets_a_command_that_finds_it() -> None:
+    spec = replace(SPEC, TaskTemplate=TaskSpec(Runtime="plugin", PluginSpec=PluginSpec()))
+    service = replace(WEB, spec=spec, update_status=UpdateStatus(State="paused"))
+
+    overview = await inspect([service, task(TaskState.REJECTED, "plugin already exists")])
+
+    assert [finding.Command for finding in overview.Problems] == ["docker service inspect web"] * 2
 
 
 async def test_crash_loop_is_reported_while_its_task_briefly_runs() -> None:
