@@ -64,6 +64,9 @@ class DaemonClient:
     def fetch_inventory(self) -> Inventory:
         """Return all objects, with containers and networks as `inspect` shows them."""
         containers = self.get("/containers/json?all=1")
+        plugins = []
+        with suppress(DaemonError):  # a daemon without plugins may lack the route
+            plugins = self.get("/plugins") or []
         return Inventory(
             images=self.get("/images/json?all=1"),
             networks=self.get("/networks"),
@@ -71,6 +74,7 @@ class DaemonClient:
             containers=[
                 self.get(f"/containers/{container['Id']}/json") for container in containers
             ],
+            plugins=plugins,
             userns_mapping=get_userns_mapping(self.get("/info")),
         )
 

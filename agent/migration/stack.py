@@ -7,7 +7,7 @@ from pathlib import Path
 from agent.core.migration.stack_file import build_stack, render_stack
 from agent.core.migration.stack_losses import list_unexported_settings
 from agent.migration.daemon import DaemonClient
-from agent.migration.swarm import read_swarm
+from agent.migration.swarm import describe_unsaved_objects, read_swarm
 from process.atomic_files import replace_file
 
 
@@ -19,6 +19,7 @@ def write_stack(docker_api: DaemonClient, file: Path) -> list[str]:
     directory = file.with_name(f"{file.name}.files")
     swarm = read_swarm(docker_api)
     stack, files, notes = build_stack(swarm, directory.name)
+    notes += describe_unsaved_objects(docker_api)
     for name, content in files.items():
         directory.mkdir(mode=0o700, exist_ok=True)
         replace_file(directory / name, content)

@@ -55,11 +55,28 @@ def read_swarm(docker_api: DaemonClient) -> SavedSwarm:
     )
 
 
+def describe_unsaved_objects(docker_api: DaemonClient) -> list[str]:
+    """Return a note for each plugin service and cluster volume, which `read_swarm` leaves out."""
+    services = docker_api.get(with_query("/services", filters='{"runtime":{"plugin":true}}'))
+    volumes = docker_api.get("/volumes")["Volumes"] or ()
+    return [
+        *(
+            f"plugin service {service['Spec']['Name']} is not saved: create it again"
+            for service in services
+        ),
+        *(
+            f"cluster volume {volume['Name']} is not saved: back up its data before you leave"
+            for volume in volumes
+            if volume.get("ClusterVolume")
+        ),
+    ]
+
+
 def save_swarm(docker_api: DaemonClient, file: Path) -> list[str]:
     """Save the swarm to a file of mode 0600; return notes. Errors: DaemonError, OSError."""
-    saved = read_swarm(docker_api)
+    saved, notes = read_swarm(docker_api), describe_unsaved_objects(docker_api)
     replace_file(file, msgspec.json.format(msgspec.json.encode(saved)) + b"\n")
-    notes = [
+    notes += [
         f"secret {name} cannot be read here: get its content before you leave the swarm"
         for name in saved.unreadable_secrets
     ]

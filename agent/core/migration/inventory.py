@@ -1,4 +1,4 @@
-"""The inventory of a daemon's images, networks, volumes and containers.
+"""The inventory of a daemon's images, networks, volumes, containers and plugins.
 
 Objects are kept as raw JSON, so that fields unknown to Skep's API types are migrated too.
 """
@@ -28,6 +28,7 @@ class Inventory:
     networks: Sequence[Json] = ()
     volumes: Sequence[Json] = ()
     containers: Sequence[Json] = ()
+    plugins: Sequence[Json] = ()
     userns_mapping: str = ""
 
     def resolve_container_name(self, ref: str) -> str:
@@ -52,7 +53,7 @@ def get_userns_mapping(info: Json) -> str:
 
 
 def get_name(resource: Json) -> str:
-    """Return the name of a container, network or volume."""
+    """Return the name of a container, network, volume or plugin."""
     return str(resource["Name"]).lstrip("/")
 
 

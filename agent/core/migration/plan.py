@@ -75,7 +75,7 @@ def plan_migration(
             "give both the same userns-remap, or use --only images,networks"
         )
     journal = journal or MigrationJournal()
-    notes: list[str] = []
+    notes = _describe_missing_plugins(docker_inventory, skep_inventory)
     blocked_volumes = {
         get_name(volume): reason
         for volume in docker_inventory.volumes
@@ -119,6 +119,15 @@ def plan_migration(
         groups=groups,
         notes=tuple(notes),
     )
+
+
+def _describe_missing_plugins(docker_inventory: Inventory, skep_inventory: Inventory) -> list[str]:
+    installed = set(map(get_name, skep_inventory.plugins))
+    return [
+        f"plugin {name} is not copied: install it on Skep"
+        for name in map(get_name, docker_inventory.plugins)
+        if name not in installed
+    ]
 
 
 def _plan_images(
@@ -185,7 +194,7 @@ def _find_volume_blocker(
     """Return why a volume cannot be migrated; "" if it can."""
     name = get_name(volume)
     if volume.get("Driver", "local") != "local":
-        return f"the driver {volume['Driver']} is not available"
+        return f"it belongs to the plugin {volume['Driver']}, and is not copied"
     last_start_at_copy = journal.volumes.get(name)
     is_current = (
         last_start_at_copy is not None

@@ -7,6 +7,7 @@ import os
 import signal
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -339,3 +340,31 @@ def test_saved_swarm_is_loaded_with_unchanged_specs(daemons):
     script = "cat /run/secrets/key /site; ls /v"
     assert shell(skep, running_names(skep)[0], script) == "secretconfigpage\n"
     assert file.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.fixture
+def experimental_daemons():
+    """Provide a dockerd that accepts plugin services, and an empty Skep."""
+    with docker_beside_skep('{"experimental": true}') as daemons:
+        yield daemons
+
+
+def test_plugins_and_cluster_volumes_are_named_as_left_behind(experimental_daemons, tmp_path):
+    docker, skep = experimental_daemons
+    (tmp_path / "rootfs").mkdir()
+    interface = {"socket": "nas.sock", "types": ["docker.volumedriver/1.0"]}
+    (tmp_path / "config.json").write_text(json.dumps({"interface": interface}))
+    docker.docker("plugin", "create", "nas", str(tmp_path))
+    docker.docker("swarm", "init", "--advertise-addr", docker.address, "--availability=drain")
+    docker.docker("volume", "create", "--driver=csi", "--type=mount", "journal")
+    template = {"Runtime": "plugin", "PluginSpec": {"Name": "csi", "Remote": "127.0.0.1:1/csi"}}
+    spec = {"Name": "storage", "Mode": {"Global": {}}, "TaskTemplate": template}
+    with closing(docker.api().api) as api:
+        response = api.post(f"{api.base_url}/services/create", json=spec)
+    assert response.ok, response.text
+
+    assert "plugin nas:latest is not copied" in migrate(docker, skep, "--dry-run")
+    for flag in ("--save-swarm", "--stack-file"):
+        notes = migrate(docker, skep, flag, str(tmp_path / "swarm"))
+        assert "plugin service storage is not saved" in notes
+        assert "cluster volume journal is not saved" in notes

@@ -54,8 +54,16 @@ def test_plan_lists_transfers_and_remarks() -> None:
         "container db: logs go to json-file, splunk is not there",
         "container db: its disk has no quota any more",
         "container db: its fixed address on app is not kept",
-        "volume nfs: the driver convoy is not available",
+        "volume nfs: it belongs to the plugin convoy, and is not copied",
     ] == list(result.notes)
+
+
+def test_plugins_that_skep_lacks_are_named() -> None:
+    nas, loki = {"Name": "nas:latest"}, {"Name": "loki:3"}
+
+    plan = plan_migration(Inventory(plugins=[nas, loki]), Inventory(plugins=[nas]))
+
+    assert plan.notes == ("plugin loki:3 is not copied: install it on Skep",)
 
 
 def test_existing_objects_are_not_transferred_again() -> None:
