@@ -78,3 +78,33 @@ def run_managed_plugin(node, name, kind, *capabilities, **config):
     finally:
         node.revive()
         node.docker("plugin", "rm", "--force", name, check=False)
+
+
+def install_csi_plugin(host, directory):
+    """Run the driver of tests/clients/jobs/csi as `disks`, with its volumes in a directory."""
+    variables = {
+        "STORAGE": "/storage",
+        "NODE": host.hostname,
+        "CSI_ENDPOINT": "/run/docker/plugins/plugin.sock",
+    }
+    create_plugin(
+        host,
+        "disks",
+        "csi",
+        "csicontroller",
+        "csinode",
+        program=require_program("csi"),
+        env=[{"name": name, "value": value} for name, value in variables.items()],
+        mounts=[
+            {
+                "type": "bind",
+                "source": str(directory),
+                "destination": "/storage",
+                "options": ["rbind"],
+            }
+        ],
+        linux={"capabilities": ["CAP_SYS_ADMIN"]},
+        network={"type": "host"},
+        propagatedMount="/data/published",
+    )
+    host.docker("plugin", "enable", "disks")

@@ -6,13 +6,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.go_plugins import create_plugin
+from tests.go_plugins import install_csi_plugin
 from tests.integration.cluster.services import create_service, wait_for_tasks
 from tests.integration.cluster.swarm import leader_of, output_or_error, wait_for_managers
 from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
-from tests.programs import require_program
 
 MANAGERS = 3
 HEARTBEAT = "2s"
@@ -21,38 +20,9 @@ HEARTBEAT = "2s"
 @pytest.fixture(scope="module")
 def storage(swarm, tmp_path_factory):
     """Install the plugin on all hosts; provide the directory that their plugins share."""
-    directory, program = tmp_path_factory.mktemp("storage"), require_program("csi")
-
-    def install(host):
-        variables = {
-            "STORAGE": "/storage",
-            "NODE": host.hostname,
-            "CSI_ENDPOINT": "/run/docker/plugins/plugin.sock",
-        }
-        create_plugin(
-            host,
-            "disks",
-            "csi",
-            "csicontroller",
-            "csinode",
-            program=program,
-            env=[{"name": name, "value": value} for name, value in variables.items()],
-            mounts=[
-                {
-                    "type": "bind",
-                    "source": str(directory),
-                    "destination": "/storage",
-                    "options": ["rbind"],
-                }
-            ],
-            linux={"capabilities": ["CAP_SYS_ADMIN"]},
-            network={"type": "host"},
-            propagatedMount="/data/published",
-        )
-        host.docker("plugin", "enable", "disks")
-
+    directory = tmp_path_factory.mktemp("storage")
     with ThreadPoolExecutor() as pool:
-        list(pool.map(install, swarm))
+        list(pool.map(lambda host: install_csi_plugin(host, directory), swarm))
     wait_until(
         lambda: all(node["Description"].get("CSIInfo") for node in swarm[0].get("/nodes")),
         "all nodes to report the plugin",
