@@ -13,7 +13,7 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from agent.adapters.unix_http import send_request
-from agent.core.migration.inventory import Inventory, get_userns_mapping
+from agent.core.migration.inventory import Inventory, Json, get_userns_mapping
 from api.errors import SkepError, Unavailable
 from client.connection.api_client import ErrorResponse
 
@@ -64,7 +64,7 @@ class DaemonClient:
     def fetch_inventory(self) -> Inventory:
         """Return all objects, with containers and networks as `inspect` shows them."""
         containers = self.get("/containers/json?all=1")
-        plugins = []
+        plugins: list[Json] = []
         with suppress(DaemonError):  # a daemon without plugins may lack the route
             plugins = self.get("/plugins") or []
         return Inventory(
