@@ -13,6 +13,7 @@ from weakref import WeakValueDictionary
 from api.types.containers import HostConfig, Mount
 from engine.containers.env import ContainersEnv
 from engine.core.logs.log_options import is_plugin_driver
+from engine.core.volume import DRIVER
 
 MAX_CONCURRENT_STARTS: Final = 8
 """The limit of each queue. More simultaneous starts would only compete for the CPUs."""
@@ -35,7 +36,7 @@ class StartQueues:
         if is_plugin_driver(host_config.LogConfig.Type):
             yield host_config.LogConfig.Type
         for mount in host_config.Mounts or ():
-            if mount.Type == "volume" and (driver := self._get_volume_driver(mount)) != "local":
+            if mount.Type == "volume" and (driver := self._get_volume_driver(mount)) != DRIVER:
                 yield driver
         for network in filter(None, map(self._env.networks.store.find, networks)):
             if network.is_remote:
@@ -50,4 +51,4 @@ class StartQueues:
         if options and options.DriverConfig and options.DriverConfig.Name:
             return options.DriverConfig.Name
         # The engine asks all plugins for a name that it does not know.
-        return _ANY_VOLUME_PLUGIN if mount.Source else "local"
+        return _ANY_VOLUME_PLUGIN if mount.Source else DRIVER
