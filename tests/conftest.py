@@ -11,6 +11,8 @@ from hypothesis import HealthCheck, settings
 
 from tests.examples import IS_LONG, scaled
 
+pytest_plugins = ("tests.suite.namespaces",)
+
 # Without this, a failed `assert` in a harness shows no values, and CI's summary no cause.
 pytest.register_assert_rewrite(
     *(f"tests.{name}" for name in ("consensus", "formats", "integration", "manual", "stateful"))

@@ -16,6 +16,7 @@ import pytest
 
 from tests.integration.node.node import Node
 from tests.integration.node.systemd_machine import SystemdMachine
+from tests.suite.namespaces import machine_network
 
 REPOSITORY = Path(__file__).parents[3]
 RELEASES = {"debian12": "bookworm", "debian13": "trixie"}
@@ -38,7 +39,8 @@ def _run(*command: str | Path) -> str:
 @cache
 def package_for(system: str) -> Path:
     """Build the package of this checkout."""
-    return REPOSITORY / _run("packaging/deb/build.sh", system).split()[-1]
+    with machine_network():
+        return REPOSITORY / _run("packaging/deb/build.sh", system).split()[-1]
 
 
 def _base_system(release: str, package: Path) -> Path:
@@ -66,7 +68,7 @@ def minimal_system(release: str, *packages: str) -> Path:
     archive = ROOTFS_CACHE / f"{release}-{hashlib.sha256(names.encode()).hexdigest()[:8]}.tar"
     if not archive.exists():
         ROOTFS_CACHE.mkdir(parents=True, exist_ok=True)
-        with _directory_in_memory() as root:
+        with _directory_in_memory() as root, machine_network():
             debootstrap = subprocess.run(
                 ["debootstrap", "--variant=minbase", f"--include={names}", release, root, _MIRROR],
                 capture_output=True, text=True, check=False,

@@ -12,6 +12,7 @@ from tests.integration.cluster.lan import run
 from tests.integration.node.conftest import new_node, with_busybox
 from tests.integration.node.debian import REPOSITORY
 from tests.source_packages import check_installed_dashboard
+from tests.suite.namespaces import machine_network
 
 
 @pytest.mark.timeout(600)
@@ -22,8 +23,9 @@ def test_installation_from_a_git_url_runs_a_container(tmp_path: Path, monkeypatc
     python = str(home / "bin/python")
     monkeypatch.chdir(tmp_path)
     run(sys.executable, "-m", "venv", "--without-pip", str(home))
-    run(sys.executable, "-m", "pip", "--python", python, "install", "--no-deps", "--no-compile",
-        f"git+file://{REPOSITORY}")  # fmt: skip
+    with machine_network():
+        run(sys.executable, "-m", "pip", "--python", python, "install", "--no-deps", "--no-compile",
+            f"git+file://{REPOSITORY}")  # fmt: skip
     # The libraries of this environment, without its link to the checkout.
     (site,) = home.glob("lib/*/site-packages")
     (site / "libraries.pth").write_text(sysconfig.get_path("purelib"))

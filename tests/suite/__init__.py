@@ -1,0 +1,1 @@
+"""The pytest plugins that run the suite: namespaces, tiers, allowed skips and durations."""
