@@ -17,7 +17,7 @@ from api.exact_url import exact_url
 from api.trust import add_ca_certificates, allow_partial_chain
 from process.streams import read_within_limit
 from vault.core.responses import VaultResponse, VaultToken, decode_response
-from vault.errors import VaultRefused, VaultUnreachable
+from vault.errors import VaultRefused, VaultUnavailable, VaultUnreachable
 
 _TIMEOUT_S: Final = 10.0
 _MAX_RESPONSE_BYTES: Final = 2 << 20
@@ -90,7 +90,10 @@ class VaultClient:
     async def renew_lease(self, token: str, lease_id: str, increment_s: int = 0) -> VaultResponse:
         """Renew a lease, by default for its original time. Vault may grant less."""
         body = {"lease_id": lease_id, "increment": increment_s}
-        return await self.write(token, "sys/leases/renew", body)
+        response = await self.write(token, "sys/leases/renew", body)
+        if not response.lease_id:
+            raise VaultUnavailable("the response to a renewal names no lease")
+        return response
 
     async def revoke_lease(self, token: str, lease_id: str) -> None:
         """Revoke a lease. Vault's default policy does not allow this, unlike `revoke_self`."""
@@ -183,6 +186,8 @@ def _describe(error: Exception) -> str:
 
 
 def _require_token(path: str, response: VaultResponse) -> VaultToken:
+    if response == VaultResponse():  # Vault never answers a login or a renewal with 204
+        raise VaultUnavailable(f"the response for {path} is empty")
     if response.auth is None:
         raise VaultRefused(f"Vault's response for {path} has no token")
     return response.auth

@@ -14,7 +14,7 @@ class VaultUnavailable(VaultError, Unavailable):
 
 
 class VaultUnreachable(VaultUnavailable):
-    """No response came from Vault, whatever the path."""
+    """No response came from Vault, whatever the path. A proxy may have answered instead."""
 
 
 class VaultSealed(VaultUnavailable):

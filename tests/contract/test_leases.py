@@ -381,3 +381,20 @@ async def test_prepared_task_starts_with_new_credentials_if_its_own_have_aged(no
 
         assert (user != old_user, node.status.Message) == (True, "started")
         await node.until(lambda: node.users == {user} and not node.status.Err)
+
+
+async def test_renewal_that_succeeds_after_refusals_withdraws_the_request_for_a_successor(
+    node: Node,
+) -> None:
+    async with node.harness.running():
+        user = await node.start()
+        policy = node.vault.read("sys/policies/acl/skep-task")["policy"]
+        denial = 'path "sys/leases/renew" { capabilities = ["deny"] }'
+        node.vault.write("sys/policies/acl/skep-task", policy=f"{policy}\n{denial}")
+        node.harness.clock.advance(DUE_S)
+        await node.until(lambda: node.status.Message == LEASE_ENDING)
+
+        node.vault.write("sys/policies/acl/skep-task", policy=policy)
+
+        await node.until(lambda: node.status.Message == "started" and not node.status.Err)
+        assert (node.user, node.users) == (user, {user})

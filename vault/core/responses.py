@@ -1,4 +1,8 @@
-"""Decode Vault's responses, and classify its errors."""
+"""Decode Vault's responses, and classify its errors.
+
+A status counts only if the body is in Vault's format. Any other response is from a proxy or another
+server, and means that Vault was not reached: a proxy without a backend may well answer with 404.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +11,7 @@ from http import HTTPStatus
 from typing import Any, Final
 
 import msgspec
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from process.printable import sanitize_line
 from vault.errors import (
@@ -24,7 +28,9 @@ _MAX_REASON_LENGTH: Final = 300
 _ERROR_COUNT: Final = re.compile(r"\d{1,9} errors? occurred:")
 # 412: a standby has not caught up yet.
 _TEMPORARY_STATUSES: Final = (HTTPStatus.PRECONDITION_FAILED, HTTPStatus.TOO_MANY_REQUESTS)
-_PROXY_STATUSES: Final = range(HTTPStatus.BAD_GATEWAY, HTTPStatus.GATEWAY_TIMEOUT + 1)
+_REDIRECT_STATUSES: Final = range(HTTPStatus.MULTIPLE_CHOICES, HTTPStatus.BAD_REQUEST)
+# Vault's HTTP library sends this text, not Vault's JSON.
+_NEEDS_TLS: Final = b"Client sent an HTTP request to an HTTPS server"
 
 
 class VaultToken(Struct, frozen=True, kw_only=True):
@@ -52,51 +58,65 @@ class VaultResponse(Struct, frozen=True, kw_only=True):
         return f"VaultResponse(ttl_s={self.ttl_s})"
 
 
-class _ErrorResponse(Struct):
-    errors: list[str] | None = None
-    warnings: list[str] | None = None
+class _Envelope(Struct):
+    """The fields by which Vault's responses are recognized."""
+
+    errors: list[str] | UnsetType | None = UNSET
+    warnings: list[str] | UnsetType | None = UNSET
+    lease_id: str | UnsetType = UNSET
+    auth: VaultToken | None = None
+    data: dict[str, msgspec.Raw] | None = None
 
 
 def decode_response(path: str, status: int, body: bytes) -> VaultResponse:
     """Return the response to a request for `path`. Errors: a subclass of VaultError."""
     if status == HTTPStatus.NO_CONTENT:
         return VaultResponse()
-    if status != HTTPStatus.OK:
-        raise _to_error(path, status, _get_reason(body))
-    try:
-        return msgspec.json.decode(body, type=VaultResponse)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    if status in _REDIRECT_STATUSES:
         raise VaultUnavailable(
-            f"the response for {path} is not from Vault; check Vault's address"
-        ) from None
+            f"Vault answered with status {status} for {path}; redirects are not followed, so use "
+            "the address of its active server or load balancer"
+        )
+    try:
+        envelope = msgspec.json.decode(body, type=_Envelope)
+        if status == HTTPStatus.OK and _is_result(envelope):
+            return msgspec.json.decode(body, type=VaultResponse)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        envelope = _Envelope()
+    if status >= HTTPStatus.BAD_REQUEST and _is_error(envelope):
+        raise _to_error(path, status, _get_reason(envelope))
+    if body.startswith(_NEEDS_TLS):
+        raise VaultUnreachable("cannot reach Vault: its port needs an address with https://")
+    raise VaultUnreachable(
+        f"cannot reach Vault: a proxy or another server answers with status {status}; if that "
+        "lasts, check Vault's address"
+    )
 
 
-def _to_error(path: str, status: int, reason: str) -> VaultError:  # noqa: PLR0911 - one for each case
+def _is_result(envelope: _Envelope) -> bool:
+    return envelope.lease_id is not UNSET or envelope.auth is not None or envelope.data is not None
+
+
+def _is_error(envelope: _Envelope) -> bool:
+    # The 404 for a deleted version of KV is a result with metadata, and has no list of errors.
+    return envelope.errors is not UNSET or envelope.lease_id is not UNSET
+
+
+def _to_error(path: str, status: int, reason: str) -> VaultError:
     detail = f": {reason}" if reason else ""
     if status == HTTPStatus.SERVICE_UNAVAILABLE and "sealed" in reason:
         return VaultSealed("Vault is sealed")
-    if status in _PROXY_STATUSES and not reason:
-        return VaultUnreachable(f"cannot reach Vault: its proxy answers with status {status}")
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR or status in _TEMPORARY_STATUSES:
         return VaultUnavailable(f"Vault failed with status {status} for {path}{detail}")
     if status == HTTPStatus.FORBIDDEN:
         return VaultDenied(f"Vault denied access to {path}{detail}")
     if status == HTTPStatus.NOT_FOUND:
         return VaultNotFound(f"Vault has no value at {path}{detail}")
-    if status < HTTPStatus.BAD_REQUEST:
-        return VaultUnavailable(
-            f"Vault answered with status {status} for {path}; redirects are not followed, so use "
-            "the address of its active server or load balancer"
-        )
     return VaultRefused(f"Vault refused the request for {path}{detail or f': status {status}'}")
 
 
-def _get_reason(body: bytes) -> str:
+def _get_reason(envelope: _Envelope) -> str:
     """Return Vault's explanation as one short line of printable text."""
-    try:
-        response = msgspec.json.decode(body, type=_ErrorResponse)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
-        return ""
-    text = " ".join(response.errors or response.warnings or ())[: 2 * _MAX_REASON_LENGTH]
+    text = " ".join(envelope.errors or envelope.warnings or ())[: 2 * _MAX_REASON_LENGTH]
     words = [word for word in _ERROR_COUNT.sub("", text).split() if word != "*"]
     return sanitize_line(" ".join(words), _MAX_REASON_LENGTH)

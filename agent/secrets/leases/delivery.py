@@ -22,6 +22,7 @@ from api.errors import InvalidArgument, SkepError
 from api.secret_variables import list_variable_ids
 from api.templates.limits import Budget
 from api.types.assignments import AssignedSecret, AssignedTask
+from process.tasks import wait_first
 
 WriteFiles: TypeAlias = Callable[[], Awaitable[object]]
 """Builds a task's files, which calls `resolve`, and puts them in place."""
@@ -50,7 +51,8 @@ async def resolve(
 async def replace_before_start(leases: TaskLeases, write_files: WriteFiles) -> None:
     """Replace the leases that have aged while a prepared task waited. Errors: as `resolve`."""
     now_s = leases.env.clock.now_s()
-    if due := [lease for lease in leases.in_use if _get_due_s(lease) <= now_s]:
+    # A task should not start with credentials whose renewal Vault refuses.
+    if due := [lease for lease in leases.in_use if _get_due_s(lease) <= now_s or lease.is_refused]:
         for lease in due:
             if _needs_successor(leases, lease):
                 await _wait_for_lease(leases, lease.request)
@@ -115,8 +117,20 @@ async def _take_successor(leases: TaskLeases, lease: Lease) -> None:
 
 
 async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], bool]) -> None:
+    """Ask for a new task while a lease is due. A renewal that succeeds after all ends that."""
+
+    async def wait_for_recovery() -> None:
+        while _list_due(leases, is_fixed):
+            await leases.wait_for_change(())
+
+    while True:
+        lease, *_ = await _wait_until_due(leases, is_fixed)
+        await wait_first(_ask_while_login_works(leases, lease.request), wait_for_recovery())
+        leases.notices.set_lease_ending(False)
+
+
+async def _ask_while_login_works(leases: TaskLeases, request: LeaseRequest) -> None:
     """Ask for a new task, but only while a login works: the managers may stop this one first."""
-    request = (await _wait_until_due(leases, is_fixed))[0].request
 
     async def probe() -> None:
         try:
@@ -133,11 +147,14 @@ async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], b
 
 async def _wait_until_due(leases: TaskLeases, is_selected: Callable[[Lease], bool]) -> list[Lease]:
     """Wait until some of the selected leases must leave the task; return them."""
-    while True:
-        selected, now_s = list(filter(is_selected, leases.in_use)), leases.env.clock.now_s()
-        if due := [lease for lease in selected if _get_due_s(lease) <= now_s]:
-            return due
-        await leases.wait_for_change(map(_get_due_s, selected))
+    while not (due := _list_due(leases, is_selected)):
+        await leases.wait_for_change(map(_get_due_s, filter(is_selected, leases.in_use)))
+    return due
+
+
+def _list_due(leases: TaskLeases, is_selected: Callable[[Lease], bool]) -> list[Lease]:
+    now_s = leases.env.clock.now_s()
+    return [lease for lease in leases.in_use if is_selected(lease) and _get_due_s(lease) <= now_s]
 
 
 def _get_due_s(lease: Lease) -> float:

@@ -189,10 +189,15 @@ class TaskLeases:
                 lease, machine.record_failure, action, error.message, clock.now_s(), random
             )
         except VaultError as error:
-            if not (action is LeaseAction.REVOKE and isinstance(error, VaultDenied)):
+            if action is LeaseAction.REVOKE and isinstance(error, VaultDenied):
+                self._update(lease, machine.record_revocation)  # the token is already invalid
+                return
+            if not lease.failures:
                 fields = {"task_id": self._task_id, "action": action.name, "error": error.message}
                 log.warning("lease.refused", **fields)
-            self._update(lease, machine.record_refusal, action, error.message, clock.now_s())
+            self._update(
+                lease, machine.record_refusal, action, error.message, clock.now_s(), random
+            )
         else:
             if action is LeaseAction.REVOKE:
                 self._update(lease, machine.record_revocation)

@@ -34,6 +34,10 @@ _DUE_MIN: Final = 0.6
 _DUE_SPREAD: Final = 0.1
 # One failure is often just an idle connection that Vault has closed.
 _TOLERATED_FAILURES: Final = 1
+# How long renewals may be refused before the task gets a successor: a standby may lag, or a policy
+# may be rewritten. The share of the remaining time keeps most of it for the replacement.
+_MAX_REFUSED_S: Final = 15.0
+_REFUSED_SHARE: Final = 1 / 3
 
 
 class Phase(StrEnum):
@@ -58,12 +62,14 @@ class Term(Struct, frozen=True):
     """The validity of a token or lease. At `due_s` it is renewed, or else replaced.
 
     ttl_s:  the time that Vault granted first. A shorter renewal means that the maximum age is near.
+    give_up_s:  when a successor is needed, because Vault refuses renewals. They go on meanwhile.
     """
 
     ttl_s: float = math.inf
     expires_s: float = math.inf
     due_s: float = math.inf
     is_renewable: bool = False
+    give_up_s: float = math.inf
 
 
 class Lease(Struct, frozen=True, kw_only=True):
@@ -95,8 +101,12 @@ class Lease(Struct, frozen=True, kw_only=True):
     @property
     def ending_s(self) -> float:
         """When the task needs a successor; infinite while Vault grants full renewals."""
-        terms = (term for term in self._terms if not term.is_renewable)
-        return min((term.due_s for term in terms), default=math.inf)
+        return min(term.give_up_s if term.is_renewable else term.due_s for term in self._terms)
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether Vault has refused a renewal, and granted none since."""
+        return any(term.give_up_s < math.inf for term in self._terms)
 
     @property
     def expires_s(self) -> float:
@@ -177,12 +187,21 @@ def record_revocation(lease: Lease) -> Lease:
     return replace(lease, token="", failures=0, retry_s=0, error="")
 
 
-def record_refusal(lease: Lease, action: LeaseAction, error: str, now_s: float) -> Lease:
-    """Return a lease after Vault has refused an action, which is not tried again."""
-    if action is LeaseAction.REVOKE:
-        return record_revocation(lease)
-    term = replace(_get_term(lease, action), due_s=now_s, is_renewable=False)
-    return replace(_with_term(lease, action, term), failures=0, retry_s=0, error=error)
+def record_refusal(
+    lease: Lease, action: LeaseAction, error: str, now_s: float, random: float
+) -> Lease:
+    """Return a lease after Vault has refused an action, which is repeated until the term expires.
+
+    If the refusals of a renewal last, the task needs a successor.
+    """
+    failed = record_failure(lease, action, error, now_s, random)
+    term = _get_term(failed, action)
+    if action is LeaseAction.REVOKE or not term.is_renewable:
+        return failed
+    patience_s = min((term.expires_s - now_s) * _REFUSED_SHARE, _MAX_REFUSED_S)
+    # Vault is up, so only this action waits.
+    term = replace(term, due_s=failed.retry_s, give_up_s=min(term.give_up_s, now_s + patience_s))
+    return replace(_with_term(failed, action, term), retry_s=0)
 
 
 def record_failure(
@@ -191,13 +210,20 @@ def record_failure(
     """Return a lease after Vault was unavailable. The action is repeated until the term expires."""
     remaining_s = _get_term(lease, action).expires_s - now_s
     if remaining_s <= 0:
-        return record_refusal(lease, action, error, now_s)
+        return _record_expiry(lease, action, error, now_s)
     failures = lease.failures + 1
     delay_s = min(BACKOFF.delay_s(failures, random), max(remaining_s / 2, BACKOFF.initial_s))
     is_shown = failures > _TOLERATED_FAILURES and action is not LeaseAction.REVOKE
     return replace(
         lease, failures=failures, retry_s=now_s + delay_s, error=error if is_shown else lease.error
     )
+
+
+def _record_expiry(lease: Lease, action: LeaseAction, error: str, now_s: float) -> Lease:
+    if action is LeaseAction.REVOKE:
+        return record_revocation(lease)
+    term = replace(_get_term(lease, action), due_s=now_s, is_renewable=False)
+    return replace(_with_term(lease, action, term), failures=0, retry_s=0, error=error)
 
 
 def find_newest(leases: Iterable[Lease], request: LeaseRequest) -> Lease | None:

@@ -125,8 +125,45 @@ def test_failures_back_off_and_are_shown_from_the_second() -> None:
     assert twice.ending_s == math.inf
 
 
-def test_refused_renewal_needs_a_successor_at_once() -> None:
-    assert record_refusal(take(), LeaseAction.RENEW_LEASE, "not found", 60).ending_s == 60
+@pytest.mark.parametrize(("ttl_s", "ending_s"), [(90, 70), (1000, 75)])
+def test_refusals_that_last_need_a_successor_soon(ttl_s: int, ending_s: int) -> None:
+    once = record_refusal(take(ttl_s), LeaseAction.RENEW_LEASE, "not found", 60, 0)
+    twice = record_refusal(once, LeaseAction.RENEW_LEASE, "not found", 61, 0)
+
+    assert (once.ending_s, twice.ending_s) == (ending_s, ending_s)
+    assert describe_problem([twice], 61) == "secret db: cannot renew the lease: not found"
+
+
+@pytest.mark.parametrize(
+    ("action", "ttls_s"),
+    [(LeaseAction.RENEW_LEASE, (100, 1000)), (LeaseAction.RENEW_TOKEN, (1000, 100))],
+)
+def test_refused_renewal_is_repeated_and_its_success_needs_no_successor(
+    action: LeaseAction, ttls_s: tuple[int, int]
+) -> None:
+    refused = record_refusal(take(*ttls_s), action, "denied", 60, 0)
+    renewed = record_renewal(refused, action, 100, 90, 0)
+
+    assert plan_action(refused, 60) == (60.5, action)
+    assert (renewed.ending_s, renewed.is_refused) == (math.inf, False)
+
+
+def test_refused_renewal_of_the_token_does_not_hold_back_that_of_the_lease() -> None:
+    lease = record_refusal(take(100, 100), LeaseAction.RENEW_TOKEN, "denied", 60, 0)
+
+    assert plan_action(lease, 60) == (60, LeaseAction.RENEW_LEASE)
+
+
+def test_refused_renewal_is_given_up_once_the_lease_has_expired() -> None:
+    lease = record_refusal(take(), LeaseAction.RENEW_LEASE, "not found", 100, 0)
+
+    assert (lease.ending_s, plan_action(lease, 100)) == (100, (600, LeaseAction.RENEW_TOKEN))
+
+
+def test_refused_revocation_is_repeated() -> None:
+    lease = record_refusal(retire(take(), 0), LeaseAction.REVOKE, "unsupported path", 10, 0)
+
+    assert plan_action(lease, 10) == (10.5, LeaseAction.REVOKE)
 
 
 def test_revocation_is_given_up_once_the_token_has_expired() -> None:
