@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from urllib.parse import quote, urljoin
 
@@ -186,11 +186,16 @@ async def _extend_timeout(
     chunks: AsyncIterator[bytes], timeout: asyncio.Timeout
 ) -> AsyncIterator[bytes]:
     """Yield the chunks; each chunk that is sent extends the timeout."""
-    loop = asyncio.get_running_loop()
+
+    def extend(delay_s: float) -> None:
+        # The client's own task sends the chunks, and may still run when the timeout has ended.
+        with suppress(RuntimeError):
+            timeout.reschedule(asyncio.get_running_loop().time() + delay_s)
+
     async for chunk in chunks:
-        timeout.reschedule(loop.time() + _STALL_TIMEOUT_S)
+        extend(_STALL_TIMEOUT_S)
         yield chunk
-    timeout.reschedule(loop.time() + _COMMIT_TIMEOUT_S)
+    extend(_COMMIT_TIMEOUT_S)
 
 
 @contextmanager

@@ -19,6 +19,7 @@ from agent.ports.manager_process import (
     ManagerReady,
 )
 from api.auto_unlock import AutoUnlockSettings
+from process.commands import kill_child
 from process.streams import send
 
 _STOP_GRACE_S = 10.0
@@ -173,6 +174,4 @@ class _ManagerSubprocess:
             async with asyncio.timeout(_STOP_GRACE_S):
                 await self._process.wait()
         except TimeoutError:
-            with suppress(ProcessLookupError):
-                self._process.kill()
-            await self._process.wait()
+            await kill_child(self._process)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
-from asyncio.subprocess import DEVNULL, PIPE
 from pathlib import Path
+
+from process.commands import run_command
 
 # If this file exists in the exec root, the containers stop with the daemon.
 STOP_MARKER = "stop-containers"
@@ -22,16 +22,7 @@ async def _is_system_stopping() -> bool:
     if not os.environ.get("NOTIFY_SOCKET"):
         return False
     try:
-        process = await asyncio.create_subprocess_exec(
-            "systemctl", "is-system-running", stdin=DEVNULL, stdout=PIPE, stderr=DEVNULL
-        )
-    except OSError:
+        result = await run_command("systemctl", "is-system-running", timeout_s=_TIMEOUT_S)
+    except OSError:  # includes TimeoutError
         return False
-    try:
-        async with asyncio.timeout(_TIMEOUT_S):
-            output, _ = await process.communicate()
-    except TimeoutError:
-        process.kill()
-        await process.wait()
-        return False
-    return output.strip() == b"stopping"
+    return result.stdout.strip() == b"stopping"

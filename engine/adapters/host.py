@@ -20,6 +20,7 @@ from engine.ports.host import HostInfo, SupportedLimits, ToolVersion
 from engine.settings import LiveSettings
 from process import linux
 from process.atomic_files import replace_file
+from process.commands import run_command
 from process.ttl_cache import TtlCache
 from process.version import revision
 
@@ -237,21 +238,9 @@ async def _query_features(command: tuple[str, ...]) -> str:
 async def _run_for_output(binary: str, *arguments: str) -> bytes:
     """Return a command's stdout; b"" if the binary is missing or times out."""
     try:
-        process = await asyncio.create_subprocess_exec(
-            binary,
-            *arguments,
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.DEVNULL,
-        )
+        return (await run_command(binary, *arguments, timeout_s=_VERSION_TIMEOUT_S)).stdout
+    except TimeoutError:
+        log.warning("host.program_timed_out", program=binary, timeout_s=_VERSION_TIMEOUT_S)
     except OSError as error:
         log.warning("host.program_missing", program=binary, reason=error.strerror)
-        return b""
-    try:
-        async with asyncio.timeout(_VERSION_TIMEOUT_S):
-            output, _ = await process.communicate()
-    except TimeoutError:
-        process.kill()
-        await process.wait()
-        return b""
-    return output
+    return b""

@@ -14,6 +14,7 @@ import structlog
 
 from api.errors import Expired, InvalidArgument
 from engine.core.containers.process_table import DEFAULT_TITLES
+from process.commands import run_command
 
 log = structlog.get_logger(__name__)
 
@@ -46,30 +47,17 @@ class HostProcesses:
 
 
 async def _run_ps(arguments: Sequence[str]) -> str:
-    process = await asyncio.create_subprocess_exec(
-        "ps",
-        *arguments,
-        stdin=asyncio.subprocess.DEVNULL,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.PIPE,
-        env={"PATH": os.defpath, "LC_ALL": "C.UTF-8"},
-    )
+    env = {"PATH": os.defpath, "LC_ALL": "C.UTF-8"}
     try:
-        async with asyncio.timeout(_PS_TIMEOUT_S):
-            output, error_output = await process.communicate()
+        result = await run_command("ps", *arguments, timeout_s=_PS_TIMEOUT_S, env=env)
     except TimeoutError as error:
         raise Expired(f"ps timed out after {_PS_TIMEOUT_S:g} s") from error
-    finally:
-        if process.returncode is None:
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
-            await process.wait()
-    if process.returncode != 0:
+    if result.returncode != 0:
         reason = (
-            error_output.decode(errors="replace").strip() or f"exit status {process.returncode}"
+            result.stderr.decode(errors="replace").strip() or f"exit status {result.returncode}"
         )
         raise InvalidArgument(f"ps: {reason}")
-    return output.decode(errors="replace")
+    return result.stdout.decode(errors="replace")
 
 
 def _list_pids(pid: int) -> frozenset[int]:

@@ -31,6 +31,7 @@ from engine.core.errors import RuntimeFailed
 from engine.core.runtime.block_limits import cgroup_writes
 from engine.core.runtime.runtime_errors import exit_code_for_error, parse_last_error
 from engine.settings import LiveSettings, RuntimeBinary
+from process.commands import run_command
 from process.tasks import finish_in_thread
 
 _TIMEOUT_S = 60.0
@@ -132,28 +133,21 @@ class Runc:
 
     async def _run(self, runtime: RuntimeBinary, container_id: str, *command: str) -> None:
         root = state_root(self._settings.current.exec_root, runtime, container_id)
-        process = await asyncio.create_subprocess_exec(
-            find_binary(runtime.path),
-            *build_global_arguments(root, runtime, None),
-            *("--log-format", "json"),
-            *command,
-            container_id,
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.DEVNULL,
-            stderr=asyncio.subprocess.PIPE,
-        )
         try:
-            async with asyncio.timeout(_TIMEOUT_S):
-                _, error_output = await process.communicate()
+            result = await run_command(
+                find_binary(runtime.path),
+                *build_global_arguments(root, runtime, None),
+                *("--log-format", "json"),
+                *command,
+                container_id,
+                timeout_s=_TIMEOUT_S,
+            )
         except TimeoutError as error:
             raise Internal(f"{get_runtime_name(runtime)} {command[0]} timed out") from error
-        finally:
-            if process.returncode is None:
-                with contextlib.suppress(ProcessLookupError):
-                    process.send_signal(signal.SIGKILL)
-                await process.wait()
-        if process.returncode:
-            message = parse_last_error(error_output, error_output.decode(errors="replace").strip())
+        if result.returncode:
+            message = parse_last_error(
+                result.stderr, result.stderr.decode(errors="replace").strip()
+            )
             raise RuntimeFailed(
                 f"OCI runtime {command[0]} failed: {message}: unknown", exit_code_for_error(message)
             )

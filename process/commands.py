@@ -1,0 +1,37 @@
+"""Run a short command, and leave no process behind."""
+
+from __future__ import annotations
+
+import asyncio
+from asyncio.subprocess import DEVNULL, PIPE, Process
+from collections.abc import Mapping
+from contextlib import suppress
+from subprocess import CompletedProcess
+
+from process.tasks import run_to_completion
+
+
+async def run_command(
+    *command: str, timeout_s: float, env: Mapping[str, str] | None = None
+) -> CompletedProcess[bytes]:
+    """Run a command without input, and return its output. A time-out or a cancellation kills it.
+
+    Errors:  TimeoutError; any other OSError if the command cannot start.
+    """
+    process = await asyncio.create_subprocess_exec(
+        *command, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, env=env
+    )
+    try:
+        async with asyncio.timeout(timeout_s):
+            output, error_output = await process.communicate()
+            return CompletedProcess(command, await process.wait(), output, error_output)
+    finally:
+        if process.returncode is None:
+            await run_to_completion(kill_child(process))
+
+
+async def kill_child(process: Process) -> None:
+    """Kill a child and wait for it. It may have exited, even in the moment of a time-out."""
+    with suppress(ProcessLookupError):
+        process.kill()
+    await process.wait()
