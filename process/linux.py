@@ -1,5 +1,7 @@
 """Linux system calls that Python 3.11 does not wrap. No other module loads libc.
 
+This includes the calls that a Python lacks if it was built for old systems, as conda-forge's is.
+
 Each function is named after its man page, and raises OSError if the call fails. Worker processes
 import this module, so it imports only `ctypes` and `os`.
 """
@@ -55,10 +57,20 @@ RESOLVE_NO_SYMLINKS = 0x4
 RESOLVE_BENEATH = 0x8
 RESOLVE_IN_ROOT = 0x10
 
+MFD_CLOEXEC = 0x1
+MFD_ALLOW_SEALING = 0x2
+F_ADD_SEALS = 1033
+F_SEAL_SEAL = 0x1
+F_SEAL_SHRINK = 0x2
+F_SEAL_GROW = 0x4
+F_SEAL_WRITE = 0x8
+
+P_PIDFD = 3
+
 _IS_X86_64 = os.uname().machine == "x86_64"
 _SYS_PIVOT_ROOT = 155 if _IS_X86_64 else 41
 _SYS_OPEN_TREE, _SYS_MOVE_MOUNT, _SYS_OPENAT2 = 428, 429, 437  # the same on every architecture
-_SYS_MOUNT_SETATTR = 442
+_SYS_PIDFD_SEND_SIGNAL, _SYS_PIDFD_OPEN, _SYS_MOUNT_SETATTR = 424, 434, 442
 _SYS_X32_GETPID = 0x40000000 + 39
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -129,6 +141,21 @@ def openat2(dir_fd: int, path: str, flags: int, resolve: int) -> int:
     how = _OpenHow(flags, 0, resolve)
     size = ctypes.c_size_t(ctypes.sizeof(how))
     return _check(_syscall(_SYS_OPENAT2, dir_fd, os.fsencode(path), ctypes.byref(how), size), path)
+
+
+def memfd_create(name: str, flags: int = MFD_CLOEXEC) -> int:
+    """Return the descriptor of a new file in memory."""
+    return _check(_libc.memfd_create(os.fsencode(name), flags), "memfd_create")
+
+
+def pidfd_open(pid: int) -> int:
+    """Return a descriptor of a process, which is closed on exec."""
+    return _check(_syscall(_SYS_PIDFD_OPEN, pid, 0), "pidfd_open")
+
+
+def pidfd_send_signal(pidfd: int, number: int) -> None:
+    """Send a signal to the process of a descriptor."""
+    _check(_syscall(_SYS_PIDFD_SEND_SIGNAL, pidfd, number, None, 0), "pidfd_send_signal")
 
 
 def syncfs(directory: StrPath) -> None:

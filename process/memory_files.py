@@ -6,11 +6,13 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from process import linux
+
 
 @contextmanager
 def open_memory_file(content: bytes) -> Iterator[str]:
     """Yield a path at which this process can read `content`."""
-    with os.fdopen(os.memfd_create("skep", os.MFD_CLOEXEC), "wb") as file:
+    with os.fdopen(linux.memfd_create("skep"), "wb") as file:
         file.write(content)
         file.flush()
         yield f"/proc/self/fd/{file.fileno()}"

@@ -18,11 +18,15 @@ from agent.core.requirements import (
     find_missing,
     format_install_command,
 )
-from agent.startup.programs import detect_programs
+from agent.startup.python_features import find_missing_python_features
 from api.errors import Unsupported
 from client.command import Command
-from engine.gateway.haproxy.process import find_binary
+from process.lazy_imports import lazy_imports
 from process.version import DISTRIBUTION
+
+with lazy_imports():  # they need parts of Python that this command checks first
+    from agent.startup import programs
+    from engine.gateway.haproxy import process as haproxy
 
 _PACKAGE_MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
 _SKEP_PACKAGES = (
@@ -45,7 +49,10 @@ _SKEP_PACKAGES = (
 def run(parsed: argparse.Namespace) -> int:
     """Print the missing requirements; return 0 if only optional ones are missing."""
     del parsed
-    missing_programs = find_missing(PROGRAMS, detect_programs())
+    if missing_in_python := find_missing_python_features():  # the other checks need them
+        sys.stdout.writelines(f"{_format_missing(missing)}\n" for missing in missing_in_python)
+        return 1
+    missing_programs = find_missing(PROGRAMS, programs.detect_programs())
     missing_features = find_missing(KERNEL_FEATURES, _detect_kernel_features())
     conflicts = find_shadowed_packages(Path(__file__).parents[2]) + find_legacy_distribution()
     for requirement in (*missing_programs, *missing_features):
@@ -98,7 +105,7 @@ def find_legacy_distribution() -> list[str]:
 def _check_haproxy() -> str:
     """Return the reason why HAProxy cannot be used; "" if it can."""
     try:
-        find_binary()
+        haproxy.find_binary()
     except Unsupported as error:
         return error.message
     return ""
@@ -134,9 +141,9 @@ def _read_text_or_empty(path: Path) -> str:
 
 
 COMMAND = Command(
-    description="Check this system for the programs and kernel features that a node needs, and "
-    "print the command that installs the missing ones. It needs no daemon; `skep "
-    "doctor` checks a running node.",
+    description="Check this system for the programs, kernel features and parts of Python that a "
+    "node needs, and print the command that installs the missing ones. It needs no daemon; "
+    "`skep doctor` checks a running node.",
     examples=("skep check",),
     run=run,
     has_connection_flags=False,

@@ -15,6 +15,8 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+from process import linux
+
 _SOCKET = Path("/run/skep.sock")
 _TIMEOUT_S = 60.0
 _UCRED = struct.Struct("3i")  # pid, uid, gid: unix(7), SO_PEERCRED
@@ -27,9 +29,9 @@ def main() -> int:
         return 0
     sys.stdout.write(f"Stopping the daemon that was started by hand, process {pid}.\n")
     with suppress(ProcessLookupError):
-        pidfd = os.pidfd_open(pid)
+        pidfd = linux.pidfd_open(pid)
         try:
-            signal.pidfd_send_signal(pidfd, signal.SIGTERM)
+            linux.pidfd_send_signal(pidfd, signal.SIGTERM)
             if not select.select([pidfd], [], [], _TIMEOUT_S)[0]:
                 sys.stderr.write(f"Process {pid} does not exit.\n")
                 return 1

@@ -66,6 +66,19 @@ KERNEL_FEATURES = (
     HostRequirement(("nf_tables",), "the firewall", {}),
     HostRequirement(("vxlan",), "networks over several hosts", {}, is_required=False),
 )
+# Parts of the standard library that depend on how Python was built: a module, or a name in one.
+PYTHON_FEATURES = tuple(
+    HostRequirement((name,), f"{purpose}; this build of Python lacks it, so use another", {})
+    for purpose, names in {
+        "system calls": ("ctypes", "os.waitid", "os.sched_getaffinity", "fcntl.F_SETPIPE_SZ"),
+        "the databases": ("sqlite3", "os.posix_fallocate"),
+        "TLS": ("ssl",),
+        "compressed images": ("zlib", "bz2", "lzma"),
+        "the files of images": ("os.O_PATH", "os.O_TMPFILE", "os.SEEK_DATA", "os.setxattr"),
+        "networks": ("socket.AF_NETLINK", "socket.IPPROTO_SCTP", "socket.IPV6_RECVPKTINFO"),
+    }.items()
+    for name in names
+)
 
 
 def find_missing(

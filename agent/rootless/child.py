@@ -56,7 +56,7 @@ def _open_channel() -> int:
     channel = socket.socket(fileno=os.dup(0))
     with open(os.devnull, "rb") as devnull:
         os.dup2(devnull.fileno(), 0)
-    pidfd = os.pidfd_open(os.getpid())
+    pidfd = linux.pidfd_open(os.getpid())
     socket.send_fds(channel, [b"\0"], [pidfd])
     os.close(pidfd)
     return channel.detach()

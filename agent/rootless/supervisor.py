@@ -144,7 +144,7 @@ def _serve(channel: socket.socket, daemon_pidfd: int, slirp_pidfds: list[int]) -
 
 def _send_signal(pidfd: int, number: int) -> None:
     with suppress(ProcessLookupError):
-        signal.pidfd_send_signal(pidfd, number)
+        linux.pidfd_send_signal(pidfd, number)
 
 
 def _open_slirp4netns(parent_pid: int) -> list[int]:
@@ -154,5 +154,5 @@ def _open_slirp4netns(parent_pid: int) -> list[int]:
         with suppress(OSError):  # the process has exited
             fields = (file / "stat").read_bytes().split()
             if fields[1] == b"(slirp4netns)" and fields[3] == b"%d" % parent_pid:
-                pidfds.append(os.pidfd_open(int(file.name)))
+                pidfds.append(linux.pidfd_open(int(file.name)))
     return pidfds

@@ -17,6 +17,7 @@ import structlog
 
 from api.errors import Unavailable
 from engine.core.logs.log_server import LogServer
+from process import linux
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
@@ -25,7 +26,7 @@ _BATCH_SIZE = 1000
 # How long a thread polls a full socket buffer; longer waits happen on the event loop.
 _POLL_TIMEOUT_MS = 20
 _WRITE_TIMEOUT_S = 10.0
-_SEALS = fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_WRITE | fcntl.F_SEAL_SEAL
+_SEALS = linux.F_SEAL_SHRINK | linux.F_SEAL_GROW | linux.F_SEAL_WRITE | linux.F_SEAL_SEAL
 
 
 class DatagramConnection:
@@ -95,10 +96,10 @@ class DatagramConnection:
         if not self._server.accepts_memfd:
             log.warning("log.line_too_long", server=str(self._server), bytes=len(message))
             return
-        memfd = os.memfd_create("log", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+        memfd = linux.memfd_create("log", linux.MFD_CLOEXEC | linux.MFD_ALLOW_SEALING)
         with os.fdopen(memfd, "wb", buffering=0) as file:
             file.write(message)
-            fcntl.fcntl(memfd, fcntl.F_ADD_SEALS, _SEALS)
+            fcntl.fcntl(memfd, linux.F_ADD_SEALS, _SEALS)
             rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [memfd]))
             self._socket.sendmsg([], [rights])
 

@@ -17,6 +17,7 @@ from engine.adapters.forwarding.worker import ACK, FORWARD_COMMAND, MESSAGE_BYTE
 from engine.adapters.worker_launcher import (
     worker_command,
 )
+from process import linux
 
 log = structlog.get_logger(__name__)
 
@@ -142,7 +143,7 @@ class PortForwarder:
                 self._process = Popen(
                     command, pass_fds=[child_end.fileno()], stdin=DEVNULL, start_new_session=True
                 )
-            pidfd = os.pidfd_open(self._process.pid)
+            pidfd = linux.pidfd_open(self._process.pid)
         except OSError as error:
             log.warning("network.forwarder_not_started", error=error.strerror)
             daemon_end.close()

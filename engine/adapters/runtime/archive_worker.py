@@ -16,6 +16,7 @@ from collections.abc import AsyncIterator, Sequence
 from api.errors import Internal
 from engine.adapters.runtime import pidfd
 from engine.adapters.worker_launcher import parse_worker_error, worker_command
+from process import linux
 from process.tasks import run_to_completion
 
 _SOCKET_BUFFER_BYTES = 1 << 20
@@ -41,7 +42,7 @@ class ArchiveWorker:
                 with peer:
                     for end in (self._socket, peer):
                         end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SOCKET_BUFFER_BYTES)
-                    self._stderr = os.memfd_create("skep-worker-errors")
+                    self._stderr = linux.memfd_create("skep-worker-errors")
                     resources.callback(os.close, self._stderr)
                     self._process = subprocess.Popen(
                         worker_command("archive", *arguments),
@@ -50,7 +51,7 @@ class ArchiveWorker:
                         stderr=self._stderr,
                         pass_fds=descriptors,
                     )
-                self._pidfd = os.pidfd_open(self._process.pid)
+                self._pidfd = linux.pidfd_open(self._process.pid)
                 resources.callback(os.close, self._pidfd)
                 self._resources = resources.pop_all()
         except OSError as error:

@@ -24,6 +24,7 @@ from engine.core.runtime.runtime_errors import (
     parse_last_error,
 )
 from engine.ports.runtime import ExecSpec, MonitorSpec
+from process import linux
 from process.tasks import run_to_completion
 
 CREATE_TIMEOUT_S = 120.0
@@ -121,12 +122,12 @@ async def read_line(descriptor: int) -> bytes:
 async def kill_monitor(pid: int) -> None:
     """Kill and reap a failed monitor, and the runtime that it waits for."""
     try:
-        descriptor = os.pidfd_open(pid)
+        descriptor = linux.pidfd_open(pid)
     except OSError:
         return
     try:
         with contextlib.suppress(OSError):
-            signal.pidfd_send_signal(descriptor, signal.SIGKILL)
+            linux.pidfd_send_signal(descriptor, signal.SIGKILL)
         await pidfd.wait_and_reap(descriptor)
     finally:
         os.close(descriptor)

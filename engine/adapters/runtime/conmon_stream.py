@@ -19,6 +19,7 @@ from pathlib import Path
 from api.errors import Internal
 from engine.adapters.runtime.late_output import PostExitOutput
 from engine.adapters.runtime.pidfd import has_exited, resolve_future
+from process import linux
 
 _RECV_BYTES = 65536
 _STDIN_PACKET_BYTES = 32768
@@ -53,7 +54,7 @@ class ConmonStream:
     def watch_process(self, pid: int) -> None:
         """Watch the process for its exit, after which the read-ahead limit no longer applies."""
         with contextlib.suppress(OSError):
-            self._pidfd = os.pidfd_open(pid)
+            self._pidfd = linux.pidfd_open(pid)
 
     def set_post_exit_output(self, output: PostExitOutput) -> None:
         """Continue with the output of child processes after the monitor exits."""

@@ -7,6 +7,8 @@ import contextlib
 import os
 import select
 
+from process import linux
+
 
 def start_time(pid: int) -> int | None:
     """Return a process's start time in clock ticks since boot, or None if it does not exist.
@@ -38,7 +40,7 @@ def _read_stat_fields(pid: int) -> list[bytes]:
 def open_process(pid: int, expected_start_time: int) -> int | None:
     """Open a pidfd for the process with this pid and start time; None if it no longer exists."""
     try:
-        pidfd = os.pidfd_open(pid)
+        pidfd = linux.pidfd_open(pid)
     except OSError:
         return None
     if start_time(pid) != expected_start_time and not has_exited(pidfd):
@@ -79,7 +81,7 @@ def resolve_future(future: asyncio.Future[None]) -> None:
 
 def exit_code(pidfd: int) -> int:
     """Reap an exited child; return its exit code, or the negated signal that killed it."""
-    info = os.waitid(os.P_PIDFD, pidfd, os.WEXITED)
+    info = os.waitid(linux.P_PIDFD, pidfd, os.WEXITED)
     assert info is not None
     return info.si_status if info.si_code == os.CLD_EXITED else -info.si_status
 
@@ -87,4 +89,4 @@ def exit_code(pidfd: int) -> int:
 def reap(pidfd: int) -> None:
     """Reap an exited process, if it is our child."""
     with contextlib.suppress(ChildProcessError):
-        os.waitid(os.P_PIDFD, pidfd, os.WEXITED | os.WNOHANG)
+        os.waitid(linux.P_PIDFD, pidfd, os.WEXITED | os.WNOHANG)

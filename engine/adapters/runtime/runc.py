@@ -31,6 +31,7 @@ from engine.core.errors import RuntimeFailed
 from engine.core.runtime.block_limits import cgroup_writes
 from engine.core.runtime.runtime_errors import exit_code_for_error, parse_last_error
 from engine.settings import LiveSettings, RuntimeBinary
+from process import linux
 from process.commands import run_command
 from process.tasks import finish_in_thread
 
@@ -156,7 +157,7 @@ class Runc:
 @contextlib.contextmanager
 def _open_memfd(content: bytes) -> Iterator[str]:
     """Yield the path of a memfd with this content, which other processes can read."""
-    descriptor = os.memfd_create("skep-resources")
+    descriptor = linux.memfd_create("skep-resources")
     try:
         os.write(descriptor, content)
         yield f"/proc/{os.getpid()}/fd/{descriptor}"

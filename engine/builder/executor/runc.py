@@ -29,6 +29,7 @@ from engine.adapters.runtime.runtime_command import (
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.runtime_errors import exit_code_for_error, parse_last_error
 from engine.settings import LiveSettings, RuntimeBinary
+from process import linux
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
@@ -131,7 +132,7 @@ class ForegroundRunner:
                 stderr=write_ends[1],
                 start_new_session=True,
             )
-            process_fd = os.pidfd_open(process.pid)
+            process_fd = linux.pidfd_open(process.pid)
         except OSError as error:
             for fd in read_ends:
                 os.close(fd)
@@ -208,7 +209,7 @@ async def _kill_container(process: _Process, bundle: Path) -> None:
         if loop.time() > deadline:
             log.warning("build.runtime_killed", bundle=str(bundle))
             with contextlib.suppress(ProcessLookupError):
-                signal.pidfd_send_signal(process.pidfd, signal.SIGKILL)
+                linux.pidfd_send_signal(process.pidfd, signal.SIGKILL)
         _kill_init(bundle, process.pid)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_POLL_INTERVAL_S):
@@ -220,12 +221,12 @@ def _kill_init(bundle: Path, runtime_pid: int) -> None:
     """Kill the container's init process, a child of the runtime, if it exists."""
     try:
         pid = int((bundle / _PID_FILE).read_text())
-        init_fd = os.pidfd_open(pid)
+        init_fd = linux.pidfd_open(pid)
     except (OSError, ValueError):
         return
     try:
         if pidfd.parent(pid) == runtime_pid:
-            signal.pidfd_send_signal(init_fd, signal.SIGKILL)
+            linux.pidfd_send_signal(init_fd, signal.SIGKILL)
     except ProcessLookupError:
         return
     finally:

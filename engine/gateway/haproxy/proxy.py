@@ -38,6 +38,7 @@ from engine.gateway.haproxy.certificate_store import ProxyCertificates
 from engine.gateway.haproxy.probes import Prober
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
 from engine.gateway.haproxy.worker import HaProxyWorker
+from process import linux
 from process.clock import Clock
 from process.tasks import cancel, finish_in_thread, run_to_completion
 
@@ -342,7 +343,7 @@ async def _wait_for_exit(pid: int) -> bool:
     The timeout lets the caller notice that a reload has replaced the worker.
     """
     try:
-        descriptor = os.pidfd_open(pid)
+        descriptor = linux.pidfd_open(pid)
     except ProcessLookupError:
         return True
     try:

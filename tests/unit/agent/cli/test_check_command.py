@@ -1,6 +1,10 @@
-"""`skep check` names an HAProxy that is too old for the HTTP gateway."""
+"""`skep check` names an HAProxy that is too old, and the parts that a build of Python lacks."""
 
 import os
+import subprocess
+import sys
+
+import pytest
 
 from client.main import main
 
@@ -14,3 +18,27 @@ def test_old_haproxy_is_named(tmp_path, monkeypatch, capsys):
     main(["check"])
 
     assert f"needs HAProxy 2.6 or newer, but {program} has version 2.2" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("removal", "names"),
+    [
+        ("del os.O_TMPFILE", ["os.O_TMPFILE:"]),
+        (
+            "sys.modules.update(dict.fromkeys(['_ctypes', '_sqlite3', '_ssl', '_lzma', '_bz2']))",
+            ["ctypes:", "sqlite3:", "ssl:", "bz2:", "lzma:"],
+        ),
+    ],
+    ids=["name", "modules"],
+)
+def test_missing_parts_of_python_are_named(removal, names):
+    script = f"import os, sys; {removal}; from client.main import main; sys.exit(main(['check']))"
+
+    result = subprocess.run(
+        [sys.executable, "-c", script], capture_output=True, text=True, check=False
+    )
+
+    assert [line.split()[:2] for line in result.stdout.splitlines()] == [
+        ["missing", name] for name in names
+    ], result.stderr
+    assert result.returncode == 1
