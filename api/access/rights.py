@@ -36,11 +36,13 @@ class Requirement(Struct, frozen=True):
 
     socket: the grant of a limited socket, with the scope "" for the object's own. The field then
             needs the rights of that grant instead.
+    remedy: the change of the scope that would allow a field which has no entitlement.
     """
 
     field: str
     entitlement: Entitlement | None
     socket: Grant | None = None
+    remedy: str = ""
 
 
 class MissingRight(PermissionDenied):
@@ -55,6 +57,13 @@ class AdminRequired(PermissionDenied):
 
     def __init__(self, user: str, purpose: str) -> None:
         super().__init__(f"{user} lacks the role admin in the whole cluster, which {purpose} needs")
+
+
+class OutsideScope(PermissionDenied):
+    """A field needs a change of the scope, and no role or entitlement replaces that."""
+
+    def __init__(self, user: str, field: str, remedy: str) -> None:
+        super().__init__(f"{user} may not use {field}: ask an administrator to {remedy}")
 
 
 class MissingEntitlement(PermissionDenied):
@@ -160,10 +169,12 @@ class Rights:
         raise MissingRight(self.user, verb, kind, f"on {name}" if name else where)
 
     def require_entitlements(self, stack: str, requirements: Iterable[Requirement]) -> None:
-        """Check the fields of a stack's object. Errors: MissingEntitlement, AdminRequired."""
+        """Check the fields of a stack's object. Errors: PermissionDenied."""
         for requirement in requirements:
             if requirement.socket is not None:
                 self._require_grant(requirement.socket, stack, requirement.field)
+            elif requirement.remedy:
+                raise OutsideScope(self.user, requirement.field, requirement.remedy)
             elif requirement.entitlement is None:
                 raise AdminRequired(self.user, requirement.field)
             elif not self.is_entitled(requirement.entitlement, stack):
@@ -185,5 +196,9 @@ class Rights:
         if missing := self._roles.get(grant.Role, self._roles[ADMIN]) - held.rights:
             if grant.Role not in self._roles:
                 raise PermissionDenied(f"{field} names the role {grant.Role}, which does not exist")
-            purpose = f"which {field} needs for the role {grant.Role}"
-            raise MissingRight(self.user, *min(missing), f"in {where}, {purpose}")
+            verb, kind = min(missing)
+            raise PermissionDenied(
+                f"{self.user} lacks the role {grant.Role} in {where}, which {field} needs: a "
+                "socket gets only rights that its giver has, and you lack the right "
+                f"'{verb} {kind}' there. Choose a narrower role or scope, or ask for that role"
+            )

@@ -8,7 +8,6 @@ from functools import lru_cache
 from typing import Final
 
 from api.access.fields.networks import list_port_requirements, parse_port_range
-from api.access.fields.rules import require_if
 from api.access.rights import Requirement
 from api.access.scopes import ScopeIndex
 from api.cluster_errors import InvalidSpec
@@ -92,7 +91,9 @@ def list_vault_requirements(path: str, scope: AccessScope | None) -> list[Requir
         fixed.startswith(pattern[:-1]) if pattern.endswith("*") else path == fixed == pattern
         for pattern in scope.VaultPaths
     )
-    return require_if(not is_allowed, f"the path {path} (outside the scope's vault-paths)", None)
+    field = f"the path {path} (outside the scope's vault-paths)"
+    remedy = f"add it to 'vault-paths' of the scope {scope.Name}"
+    return [] if is_allowed else [Requirement(field, None, remedy=remedy)]
 
 
 def check_hosts(review: Review, stack: str, spec: ServiceSpec, old: ServiceSpec | None) -> None:

@@ -7,7 +7,7 @@ from operator import attrgetter
 from msgspec.structs import replace
 
 from api import identity_labels
-from api.access.rights import AdminRequired
+from api.access.rights import AdminRequired, OutsideScope
 from api.label_values import unquote
 from api.types.assignments import Confinement
 from api.types.container_spec import ContainerSpec
@@ -156,9 +156,12 @@ def _check_audience(review: Review, stack: str, service: Service) -> None:
     """Refuse a token for Vault, with which a task would get around the scope's `VaultPaths`."""
     audience = unquote(service.spec.Labels.get(identity_labels.AUDIENCE, ""))
     scope = review.rights.get_scope(stack)
-    if audience == identity_labels.VAULT_AUDIENCE and not (scope and "*" in scope.VaultPaths):
-        raise AdminRequired(
-            review.rights.user,
-            f"the audience {audience} of service {service.spec.Name} (its tasks could read any "
-            "path, and the scope's vault-paths do not include *)",
-        )
+    if audience != identity_labels.VAULT_AUDIENCE or (scope and "*" in scope.VaultPaths):
+        return
+    user = review.rights.user
+    field = (
+        f"the audience {audience} of service {service.spec.Name} (it opens all of Vault)"
+    )
+    if scope is None:
+        raise AdminRequired(user, field)
+    raise OutsideScope(user, field, f"add * to 'vault-paths' of the scope {scope.Name}")
