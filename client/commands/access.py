@@ -31,7 +31,8 @@ def _print_change(change: AccessChange) -> None:
         print_warning(warning)
 
 
-def _add_force_flag(parser: argparse.ArgumentParser) -> None:
+def add_force_flag(parser: argparse.ArgumentParser) -> None:
+    """Add the flag that lets administrators lock themselves out."""
     parser.add_argument(
         "--force", action="store_true", help="proceed even if you are no administrator afterwards"
     )
@@ -40,7 +41,7 @@ def _add_force_flag(parser: argparse.ArgumentParser) -> None:
 def _add_apply_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("file", metavar="FILE", help="the policy in YAML or JSON; - for stdin")
     parser.add_argument("--dry-run", action="store_true", help="only show changes and warnings")
-    _add_force_flag(parser)
+    add_force_flag(parser)
 
 
 def _apply(args: argparse.Namespace) -> int:
@@ -76,7 +77,7 @@ def _format_policy(policy: AccessPolicy) -> Iterator[str]:
 
 
 def _remove(args: argparse.Namespace) -> int:
-    _print_change(connect(args).delete(_PATH, AccessChange))
+    _print_change(connect(args).delete(_PATH, AccessChange, query={"force": int(args.force)}))
     return ExitCode.OK
 
 
@@ -110,7 +111,7 @@ def _add_grant(args: argparse.Namespace) -> int:
 
 def _add_removal_arguments(parser: argparse.ArgumentParser) -> None:
     _add_grant_arguments(parser)
-    _add_force_flag(parser)
+    add_force_flag(parser)
 
 
 def _remove_grant(args: argparse.Namespace) -> int:
@@ -156,6 +157,7 @@ RM = Command(
     description="Remove the access policy. Everybody who can use a node's socket, or has a "
     "certificate of `tlscacert`, is then an administrator again. Logins and tokens stop working.",
     examples=("skep access rm",),
+    add_arguments=add_force_flag,
     run=_remove,
 )
 GRANT_ADD = Command(

@@ -7,6 +7,7 @@ import argparse
 from api.ids import short_id
 from api.types.logins import AccessChangeResponse, CredentialStatus, TokenResponse, TokenSpec
 from client.command import Command, UsageError
+from client.commands.access import add_force_flag
 from client.connection.api_client import connect
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_listing, print_object
@@ -64,14 +65,16 @@ def _format_row(credential: CredentialStatus) -> tuple[str, ...]:
 
 def _add_remove_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("ids", metavar="ID", nargs="+", help="an id from `skep token ls`")
+    add_force_flag(parser)
 
 
 def _remove(args: argparse.Namespace) -> int:
     if not all(text.isascii() and text.isalnum() for text in args.ids):
         raise UsageError("name a token by its id from `skep token ls`, not by its value")
-    api = connect(args)
+    api, query = connect(args), {"force": int(args.force)}
     for prefix in args.ids:
-        print_warnings(api.delete(f"{_CREDENTIALS}/{prefix}", AccessChangeResponse).Warnings)
+        response = api.delete(f"{_CREDENTIALS}/{prefix}", AccessChangeResponse, query=query)
+        print_warnings(response.Warnings)
         print_lines([prefix])
     return ExitCode.OK
 

@@ -6,6 +6,7 @@ import argparse
 
 from api.types.logins import AccessChangeResponse, GroupChange, UserSpec, UserStatus
 from client.command import Command, UsageError
+from client.commands.access import add_force_flag
 from client.connection.api_client import api_path, connect
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_listing
@@ -49,6 +50,7 @@ def _add_update_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="USER", help="the user")
     _add_group_flag(parser, "--group-add", "add the user to a group")
     _add_group_flag(parser, "--group-rm", "remove the user from a group")
+    add_force_flag(parser)
 
 
 def _update(args: argparse.Namespace) -> int:
@@ -56,25 +58,29 @@ def _update(args: argparse.Namespace) -> int:
         raise UsageError("name a change with --group-add or --group-rm")
     change = GroupChange(Add=args.group_add or [], Remove=args.group_rm or [])
     path = _USERS + api_path(args.name, "update")
-    _report(args.name, connect(args).post(path, AccessChangeResponse, body=change))
+    query = {"force": int(args.force)}
+    _report(args.name, connect(args).post(path, AccessChangeResponse, body=change, query=query))
     return ExitCode.OK
 
 
 def _add_names(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("names", metavar="USER", nargs="+", help="the user")
+    add_force_flag(parser)
 
 
 def _revoke(args: argparse.Namespace) -> int:
-    api = connect(args)
+    api, query = connect(args), {"force": int(args.force)}
     for name in args.names:
-        _report(name, api.post(_USERS + api_path(name, "revoke"), AccessChangeResponse))
+        _report(
+            name, api.post(_USERS + api_path(name, "revoke"), AccessChangeResponse, query=query)
+        )
     return ExitCode.OK
 
 
 def _remove(args: argparse.Namespace) -> int:
-    api = connect(args)
+    api, query = connect(args), {"force": int(args.force)}
     for name in args.names:
-        _report(name, api.delete(_USERS + api_path(name), AccessChangeResponse))
+        _report(name, api.delete(_USERS + api_path(name), AccessChangeResponse, query=query))
     return ExitCode.OK
 
 

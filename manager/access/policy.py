@@ -6,13 +6,12 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from msgspec import Struct
 from msgspec.structs import replace
 
-from api.access.grants import NO_POLICY, GrantIndex
-from api.access.identity import ANONYMOUS_USER, UserIdentity
+from api.access.grants import NO_POLICY
+from api.access.identity import ANONYMOUS_USER
 from api.access.rights import Rights
-from api.errors import Conflict, NotFound
+from api.errors import NotFound
 from api.types.access import AccessPolicy, Grant
 from api.types.access_status import AccessChange, ScopeStatus
 from manager.access.admission.core.impact import list_impact
@@ -39,17 +38,6 @@ class NoAccessPolicy(NotFound):
 
     def __init__(self) -> None:
         super().__init__("the swarm has no access policy: set one with `skep access apply FILE`")
-
-
-class Requester(Struct, frozen=True):
-    """The user who changes the policy.
-
-    identity:  None for local root, whom no policy can lock out, and if the user accepts that risk.
-    rights:    None for an administrator.
-    """
-
-    identity: UserIdentity | None = None
-    rights: Rights | None = None
 
 
 def inspect_policy(env: ClusterEnv) -> AccessPolicy:
@@ -83,14 +71,14 @@ def list_scopes(env: ClusterEnv) -> list[ScopeStatus]:
 
 
 async def apply_policy(
-    env: ClusterEnv, policy: AccessPolicy, requester: Requester, *, is_dry_run: bool = False
+    env: ClusterEnv, policy: AccessPolicy, *, is_dry_run: bool = False
 ) -> AccessChange:
-    """Replace the policy. Errors: InvalidArgument; Conflict if it locks the requester out."""
+    """Replace the policy. Errors: InvalidArgument."""
     await asyncio.to_thread(validate_policy, policy)
-    _check_lockout(policy, requester)
     view = await env.store.read_current()
     warnings = await asyncio.to_thread(_list_warnings, view, policy)
     if is_dry_run:
+        await env.store.dry_run(lambda tx: _store_policy(tx, policy))
         changes = await asyncio.to_thread(list_changes, get_access_policy(view), policy)
         return AccessChange(Changes=changes, Warnings=warnings)
     return await _change_policy(env, lambda _: policy, warnings)
@@ -111,11 +99,11 @@ async def remove_policy(env: ClusterEnv) -> AccessChange:
     return AccessChange(Changes=["- access control"], Warnings=warnings)
 
 
-async def add_grant(env: ClusterEnv, grant: Grant, requester: Requester) -> AccessChange:
+async def add_grant(env: ClusterEnv, grant: Grant, rights: Rights | None) -> AccessChange:
     """Add a grant. Errors: NoAccessPolicy, InvalidArgument, PermissionDenied."""
 
     def edit(tx: Transaction) -> AccessPolicy:
-        policy = with_grant(_require_policy(tx), grant, requester.rights)
+        policy = with_grant(_require_policy(tx), grant, rights)
         check_size(policy)
         return policy
 
@@ -123,30 +111,20 @@ async def add_grant(env: ClusterEnv, grant: Grant, requester: Requester) -> Acce
     return await _change_policy(env, edit, _list_subject_warnings(view, [grant]))
 
 
-async def remove_grant(env: ClusterEnv, grant: Grant, requester: Requester) -> AccessChange:
-    """Remove a grant. Errors: NotFound, PermissionDenied; Conflict for a lockout."""
-
-    def edit(tx: Transaction) -> AccessPolicy:
-        policy = without_grant(_require_policy(tx), grant, requester.rights)
-        if requester.rights is None:
-            _check_lockout(policy, requester)
-        return policy
-
-    return await _change_policy(env, edit, [])
+async def remove_grant(env: ClusterEnv, grant: Grant, rights: Rights | None) -> AccessChange:
+    """Remove a grant. Errors: NotFound, PermissionDenied."""
+    return await _change_policy(
+        env, lambda tx: without_grant(_require_policy(tx), grant, rights), []
+    )
 
 
 async def _change_policy(
     env: ClusterEnv, edit: Callable[[Transaction], AccessPolicy], warnings: list[str]
 ) -> AccessChange:
     def change(tx: Transaction) -> tuple[AccessPolicy | None, AccessPolicy]:
-        settings, policy = tx.access_settings.get(ACCESS_SETTINGS_ID), edit(tx)
-        if settings is None:
-            tx.access_settings.create(AccessSettings(id=ACCESS_SETTINGS_ID, policy=policy))
-        elif settings.policy != policy:
-            tx.access_settings.update(replace(settings, policy=policy))
-            if settings.policy is None or settings.policy.Providers != policy.Providers:
-                remove_orphaned_users(tx, policy)
-        return (None if settings is None else settings.policy), policy
+        earlier, policy = get_access_policy(tx), edit(tx)
+        _store_policy(tx, policy)
+        return earlier, policy
 
     changes = await asyncio.to_thread(list_changes, *await env.store.update(change))
     return AccessChange(Changes=changes, Warnings=[*warnings, *await wait_for_nodes(env)])
@@ -158,13 +136,14 @@ def _require_policy(state: View | Transaction) -> AccessPolicy:
     return policy
 
 
-def _check_lockout(policy: AccessPolicy, requester: Requester) -> None:
-    identity = requester.identity
-    if identity and not GrantIndex(policy).get_rights(identity.user, identity.groups).is_admin:
-        raise Conflict(
-            f"you ({identity.user}) would no longer be an administrator: keep a grant of admin in "
-            "the scope '*' for yourself, or use --force. Root on a manager always is one"
-        )
+def _store_policy(tx: Transaction, policy: AccessPolicy) -> None:
+    settings = tx.access_settings.get(ACCESS_SETTINGS_ID)
+    if settings is None:
+        tx.access_settings.create(AccessSettings(id=ACCESS_SETTINGS_ID, policy=policy))
+    elif settings.policy != policy:
+        tx.access_settings.update(replace(settings, policy=policy))
+        if settings.policy is None or settings.policy.Providers != policy.Providers:
+            remove_orphaned_users(tx, policy)
 
 
 def _list_warnings(view: View, policy: AccessPolicy) -> list[str]:

@@ -5,30 +5,24 @@ They import their operations at the first request, since most clusters have no p
 
 from __future__ import annotations
 
-import time
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from fastapi import APIRouter, Request
 
 from api.http.bodies import JsonResponse
 from api.http.enforcer import PolicyEnforcer
 from api.http.openapi import describe
-from api.http.principals import annotate, get_principal, get_rights
-from api.http.query import Arguments
+from api.http.principals import annotate, get_rights
 from api.types.access import AccessPolicy, Grant
 from api.types.access_status import AccessChange, ScopeStatus
 from manager.routes.arguments import Query, body
-from manager.routes.envs import Cluster
-
-if TYPE_CHECKING:
-    from manager.access.policy import Requester
+from manager.routes.envs import FORCE_QUERY, Cluster
 
 # ruff: noqa: PLC0415 - see above
 
 router = APIRouter()
 
-_FORCE_QUERY = {"force": (bool, "Proceed even if the sender is no administrator afterwards.")}
-_APPLY_QUERY = {**_FORCE_QUERY, "dry-run": (bool, "Only return the changes and warnings.")}
+_APPLY_QUERY = {**FORCE_QUERY, "dry-run": (bool, "Only return the changes and warnings.")}
 
 
 @router.get("/cluster/access", openapi_extra=describe(AccessPolicy))
@@ -51,12 +45,12 @@ async def post_policy(
 
     is_dry_run = query.strict_boolean("dry-run")
     annotate(request.scope, name="policy", dry_run=is_dry_run)
-    change = await apply_policy(env, policy, _get_requester(request, query), is_dry_run=is_dry_run)
+    change = await apply_policy(env, policy, is_dry_run=is_dry_run)
     annotate(request.scope, changes=change.Changes)
     return JsonResponse(change)
 
 
-@router.delete("/cluster/access", openapi_extra=describe(AccessChange))
+@router.delete("/cluster/access", openapi_extra=describe(AccessChange, query=FORCE_QUERY))
 async def delete_policy(env: Cluster, request: Request) -> JsonResponse:
     """Remove the access policy, so that everybody who reaches the API is an administrator."""
     from manager.access.policy import remove_policy
@@ -86,34 +80,23 @@ async def post_grant(
     env: Cluster, request: Request, grant: Annotated[Grant, body(Grant)]
 ) -> JsonResponse:
     """Add a grant, or replace its entitlements. The sender must have all that it gives."""
-    from manager.access.policy import Requester, add_grant
+    from manager.access.policy import add_grant
 
     _annotate_grant(request, grant)
-    return JsonResponse(await add_grant(env, grant, Requester(rights=get_rights(request.scope))))
+    return JsonResponse(await add_grant(env, grant, get_rights(request.scope)))
 
 
 @router.post(
-    "/cluster/access/grants/remove", openapi_extra=describe(AccessChange, query=_FORCE_QUERY)
+    "/cluster/access/grants/remove", openapi_extra=describe(AccessChange, query=FORCE_QUERY)
 )
 async def post_grant_removal(
-    env: Cluster, query: Query, request: Request, grant: Annotated[Grant, body(Grant)]
+    env: Cluster, request: Request, grant: Annotated[Grant, body(Grant)]
 ) -> JsonResponse:
     """Remove a grant, whatever its entitlements."""
     from manager.access.policy import remove_grant
 
     _annotate_grant(request, grant)
-    return JsonResponse(await remove_grant(env, grant, _get_requester(request, query)))
-
-
-def _get_requester(request: Request, query: Arguments) -> Requester:
-    from api.access.identity import identify
-    from manager.access.policy import Requester
-
-    enforcer: PolicyEnforcer = request.app.state.enforcer
-    principal, rights = get_principal(request.scope), get_rights(request.scope)
-    if query.strict_boolean("force") or enforcer.is_exempt(principal) or principal.role:
-        return Requester(rights=rights)
-    return Requester(identify(principal, enforcer.source, time.time()), rights)
+    return JsonResponse(await remove_grant(env, grant, get_rights(request.scope)))
 
 
 def _annotate_grant(request: Request, grant: Grant) -> None:

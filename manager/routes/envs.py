@@ -3,18 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
 
 from fastapi import Depends, Request
 
+from api.access.identity import UserIdentity, identify
 from api.access.operation import Operation, Reach
+from api.access.principal import PrincipalKind
+from api.access.request import AccessRequest
+from api.http.enforcer import PolicyEnforcer
 from api.http.principals import get_access_request
+from api.http.query import Arguments, parse_pairs
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
 from manager.events.env import EventsEnv
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.routes.local_call import serve_local
+
+FORCE_QUERY = {"force": (bool, "Proceed even if the sender is no administrator afterwards.")}
+"""The parameter of each change of users, credentials, grants or the policy."""
 
 
 def _create_dependency(name: str) -> Callable[[Request], Awaitable[Any]]:
@@ -28,7 +37,36 @@ def _create_dependency(name: str) -> Callable[[Request], Awaitable[Any]]:
 async def _get_cluster_env(request: Request) -> ClusterEnv:
     env: ClusterEnv = request.app.state.cluster_env
     checked = get_access_request(request.scope)
-    return restrict(env, request) if checked and _concerns_stacks(checked.operation) else env
+    if checked is None:
+        return env
+    if _concerns_stacks(checked.operation):
+        return restrict(env, request)
+    return _guard_against_lockout(env, request, checked)
+
+
+def _guard_against_lockout(env: ClusterEnv, request: Request, checked: AccessRequest) -> ClusterEnv:
+    """Return an environment in which an administrator's writes cannot lock that user out."""
+    operation, principal = checked.operation, checked.principal
+    if operation.method == "GET" or operation.reach is Reach.PUBLIC or operation.name == "Logout":
+        return env
+    enforcer: PolicyEnforcer = request.app.state.enforcer
+    if (
+        checked.rights is not None
+        or enforcer.is_exempt(principal)
+        or principal.role  # a limited socket has its role from the service's label
+        or Arguments(parse_pairs(checked.query)).strict_boolean("force")
+    ):
+        return env
+    from manager.access.checked_store import CheckedStore  # noqa: PLC0415 - off in most clusters
+    from manager.access.core.lockout import run_without_lockout  # noqa: PLC0415 - as above
+
+    if principal.kind is PrincipalKind.UNVERIFIED:  # no grant can name an older daemon's client
+        identity = UserIdentity(f"unverified {principal.name}")
+    else:
+        identity = identify(principal, enforcer.source, env.store.now_ns() / 10**9)
+    has_logged_in = bool(principal.credential_id)
+    check = partial(run_without_lockout, identity=identity, has_logged_in=has_logged_in)
+    return replace(env, store=CheckedStore(env.store, check))
 
 
 def restrict(env: ClusterEnv, request: Request) -> ClusterEnv:

@@ -29,13 +29,14 @@ from api.types.logins import (
     UserStatus,
 )
 from manager.routes.arguments import Query, body
-from manager.routes.envs import Cluster
+from manager.routes.envs import FORCE_QUERY, Cluster
 
 if TYPE_CHECKING:
     from manager.access.logins.core.tokens import Caller
 
 router = APIRouter()
 
+_CHANGE = describe(AccessChangeResponse, query=FORCE_QUERY)
 _USER_QUERY = {"user": (str, "List only the credentials of this user.")}
 
 
@@ -101,9 +102,7 @@ async def post_user(
     return EmptyResponse(201)
 
 
-@router.post(
-    "/cluster/access/users/{name:path}/update", openapi_extra=describe(AccessChangeResponse)
-)
+@router.post("/cluster/access/users/{name:path}/update", openapi_extra=_CHANGE)
 async def post_user_update(
     env: Cluster, request: Request, name: str, change: Annotated[GroupChange, body(GroupChange)]
 ) -> JsonResponse:
@@ -114,9 +113,7 @@ async def post_user_update(
     return JsonResponse(await update_user(env, name, change))
 
 
-@router.post(
-    "/cluster/access/users/{name:path}/revoke", openapi_extra=describe(AccessChangeResponse)
-)
+@router.post("/cluster/access/users/{name:path}/revoke", openapi_extra=_CHANGE)
 async def post_user_revoke(env: Cluster, name: str) -> JsonResponse:
     """Revoke all tokens and certificates of a user."""
     from manager.access.logins.operations import revoke_user
@@ -124,7 +121,7 @@ async def post_user_revoke(env: Cluster, name: str) -> JsonResponse:
     return JsonResponse(await revoke_user(env, name))
 
 
-@router.delete("/cluster/access/users/{name:path}", openapi_extra=describe(AccessChangeResponse))
+@router.delete("/cluster/access/users/{name:path}", openapi_extra=_CHANGE)
 async def delete_user(env: Cluster, name: str) -> JsonResponse:
     """Remove a user, with the credentials and the grants to the user's name."""
     from manager.access.logins.operations import remove_user
@@ -156,7 +153,7 @@ async def get_credentials(env: Cluster, request: Request, query: Query) -> JsonR
     return JsonResponse(list_tokens(env, _get_caller(request), query.text("user")))
 
 
-@router.delete("/cluster/access/credentials/{ref}", openapi_extra=describe(AccessChangeResponse))
+@router.delete("/cluster/access/credentials/{ref}", openapi_extra=_CHANGE)
 async def delete_credential(env: Cluster, request: Request, ref: str) -> JsonResponse:
     """Revoke a token or certificate, and all that were obtained with it."""
     from manager.access.logins.operations import revoke

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 
 from api.access.control import AccessControl
+from api.access.principal import Principal
 from api.http.enforcer import PolicyEnforcer
 from api.types.access import AccessPolicy
 from manager.access.source import StoreAccessSource
@@ -29,7 +30,7 @@ class ScopedApp:
         self.store = cluster.store
         source = StoreAccessSource()
         source.store = cluster.store
-        enforcer = PolicyEnforcer(source, source.find_owner)
+        enforcer = PolicyEnforcer(source, source.find_owner, lambda: cluster.store.now_ns() / 1e9)
         access = AccessControl(enforcer)
         self._app = ManagerHttpApi(FakeLeadership(), FakeLeader(), cluster.store, access)
         self._app.state.cluster_env = cluster.env
@@ -43,11 +44,14 @@ class ScopedApp:
         settings = AccessSettings(id=ACCESS_SETTINGS_ID, policy=policy)
         await self.store.update(lambda tx: tx.access_settings.create(settings))
 
-    async def send(self, name: str, method: str, target: str, content: Any = None) -> ApiResponse:
-        """Send a request as the user `name`."""
+    async def send(
+        self, name: str | Principal, method: str, target: str, content: Any = None
+    ) -> ApiResponse:
+        """Send a request as a principal, or as the Unix user `name`."""
+        principal = user(f"{name}@host") if isinstance(name, str) else name
         path, _, query = target.partition("?")
         body = b"" if content is None else msgspec.json.encode(content)
-        request = ApiRequest(method, path, query.encode(), _JSON, body, user(f"{name}@host"))
+        request = ApiRequest(method, path, query.encode(), _JSON, body, principal)
         return await serve_local(self._app, request)
 
     async def request(self, name: str, method: str, target: str, content: Any = None) -> Any:

@@ -20,7 +20,7 @@ from api.types.providers import JobRule, Provider
 from client.login.keys import create_key_and_request
 from manager.access.logins.operations import remove_user
 from manager.access.oidc.login import log_in_with_id_token, start_session_with_id_token
-from manager.access.policy import Requester, apply_policy
+from manager.access.policy import apply_policy
 from tests.fakes.id_tokens import KEYCLOAK, build_github_claims
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster
 
@@ -40,7 +40,7 @@ POLICY = AccessPolicy(
 @pytest.fixture
 async def cluster() -> AsyncIterator[SmallCluster]:
     async with small_cluster() as cluster:
-        await apply_policy(cluster.env, POLICY, Requester())
+        await apply_policy(cluster.env, POLICY)
         yield cluster
 
 
@@ -75,7 +75,7 @@ async def test_next_login_replaces_the_name_and_groups_of_the_same_user(cluster:
 
 async def test_name_with_grants_is_not_freed_by_a_rename(cluster: SmallCluster) -> None:
     grant = Grant(User="corp:alice", Role="admin", Scope="*")
-    await apply_policy(cluster.env, replace(POLICY, Grants=[*POLICY.Grants, grant]), Requester())
+    await apply_policy(cluster.env, replace(POLICY, Grants=[*POLICY.Grants, grant]))
     await log_in(cluster)
 
     with pytest.raises(PermissionDenied, match="has grants under the old name"):
@@ -164,7 +164,7 @@ async def test_provider_limits_the_certificates_lifetime(
     cluster: SmallCluster, lifetime: str, ttl_s: int, hours: int
 ) -> None:
     providers = [replace(CORP, Lifetime=lifetime), CI]
-    await apply_policy(cluster.env, replace(POLICY, Providers=providers), Requester())
+    await apply_policy(cluster.env, replace(POLICY, Providers=providers))
 
     response = await redeem(cluster, cluster.id_tokens.sign(KEYCLOAK), TTL=ttl_s)
 
@@ -206,7 +206,7 @@ async def test_policy_removes_the_users_that_it_no_longer_provides_for(
     await log_in(cluster)
     await log_in_job(cluster, ref="refs/tags/v1")
 
-    change = await apply_policy(cluster.env, replace(POLICY, Providers=providers), Requester())
+    change = await apply_policy(cluster.env, replace(POLICY, Providers=providers))
 
     assert change.Warnings[0].endswith(f"whose provider or rule it lacks: {removed}")
     assert [user.Name for user in list_users(cluster)] == [kept]

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from api.types.access import AccessPolicy, Entitlement, Grant, Quota
 from api.types.stacks import NAMESPACE_LABEL
 from manager.access.admission.core.impact import list_impact
-from manager.access.policy import Requester, apply_policy, remove_policy
+from manager.access.policy import apply_policy, remove_policy
 from tests.unit.manager.access.admission.harness import (
     BLOG,
     IN_SHOP,
@@ -90,7 +90,7 @@ def test_only_the_policy_that_causes_an_effect_warns_of_it(cluster):
     cluster.create("root", "shop_web", IN_SHOP, secret("license"))
 
     def apply(**options):
-        change = cluster.call(apply_policy(cluster.env, build_policy(), Requester(), **options))
+        change = cluster.call(apply_policy(cluster.env, build_policy(), **options))
         return [warning for warning in change.Warnings if "license" in warning]
 
     assert apply(is_dry_run=True) == apply() != []

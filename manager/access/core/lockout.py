@@ -1,0 +1,61 @@
+"""Refuse a transaction after which its sender, an administrator, can no longer administer."""
+
+from __future__ import annotations
+
+from typing import Final, TypeVar
+
+from api.access.grants import GrantIndex
+from api.access.identity import UserIdentity
+from api.errors import Conflict
+from api.types.access import User
+from manager.access.core.state import get_access_policy
+from manager.access.logins.core.credentials import get_now_s, list_credentials
+from manager.core.store.entry import Change
+from manager.core.store.transaction import Transaction
+
+R = TypeVar("R")
+
+_KEEP_GRANT: Final = "keep a grant of admin in the scope '*' for yourself or one of your groups"
+
+
+class Lockout(Conflict):
+    """A change would take the cluster from the administrator who asks for it."""
+
+    def __init__(self, user: str, outcome: str, remedy: str) -> None:
+        super().__init__(
+            f"you ({user}) would {outcome}: {remedy}, or use --force. "
+            "Root on a manager is always an administrator"
+        )
+
+
+def run_without_lockout(
+    tx: Transaction, change: Change[R], identity: UserIdentity, *, has_logged_in: bool
+) -> R:
+    """Run a change, and judge the state that it leaves. Errors: Lockout, and those of the change.
+
+    has_logged_in:  the sender is a stored user, and not an account or a certificate of a node.
+    """
+    earlier_policy = get_access_policy(tx)
+    result = change(tx)
+    policy, groups = get_access_policy(tx), identity.groups
+    if has_logged_in:
+        groups = tuple(_require_login(tx, identity.user).Groups)
+    if policy is None or (policy is earlier_policy and groups == identity.groups):
+        return result
+    if not GrantIndex(policy).get_rights(identity.user, groups).is_admin:
+        raise Lockout(identity.user, "no longer be an administrator", _KEEP_GRANT)
+    return result
+
+
+def _require_login(tx: Transaction, name: str) -> User:
+    """Return a user who has a valid credential, or a provider that gives one."""
+    if get_access_policy(tx) is None:
+        outcome = "lose your login, since a cluster without a policy accepts none"
+        raise Lockout(name, outcome, "do this at a manager's socket")
+    if (stored := tx.users.find(name=name)) is None:
+        raise Lockout(name, "be removed as a user", "let another administrator do this")
+    user, now_s = stored.user, get_now_s(tx)
+    if not user.Issuer and all(c.Expires <= now_s for c in list_credentials(tx, user.ID)):
+        outcome = "have no token or certificate left"
+        raise Lockout(name, outcome, "let another administrator do this")
+    return user
