@@ -28,7 +28,7 @@ from agent.startup.root_cgroup import leave_root_cgroup
 from agent.startup.system_stop import should_stop_containers
 from agent.swarm.resume import resume
 from api.access.control import AccessControl
-from api.access.request import AccessRequest, OwnedObject
+from api.access.request import AccessRequest, ObjectState, OwnedObject
 from api.errors import SkepError
 from api.http.app import Api, build_default_headers
 from api.http.enforcer import PolicyEnforcer
@@ -37,6 +37,7 @@ from api.http.server import ApiServer
 from api.http.server_tls import ServerTls
 from api.plugins.authorization.gate import PluginGate
 from api.plugins.names import EXEC_ROOT_VARIABLE
+from api.types.access import AccessScope
 from engine.settings import LiveSettings, Settings
 from engine.system.env import SystemEnv
 from engine.system.reload import publish_reload
@@ -121,7 +122,12 @@ async def _serve(
     engine = await start(live_settings, swarm.view)
     await swarm.access.load(engine.records)
     engine.containers.scopes.set_source(swarm.access)
-    audit = NodeAudit(config.settings, swarm.access, partial(_find_owner, engine))
+    audit = NodeAudit(
+        config.settings,
+        swarm.access,
+        partial(_find_owner, engine),
+        partial(_describe_object, engine),
+    )
     app = _create_app(swarm, engine, audit)
     swarm_wiring.install_networks(swarm, app, engine)
     engine.install(app)
@@ -206,6 +212,14 @@ def _find_owner(engine: Engine, request: AccessRequest) -> OwnedObject:
     from agent.access.targets import find_owner  # noqa: PLC0415 - off in most clusters
 
     return find_owner(engine, request)
+
+
+def _describe_object(
+    engine: Engine, kind: str, owned: OwnedObject, scope: AccessScope | None
+) -> ObjectState | None:
+    from agent.access.audit_states import describe_object  # noqa: PLC0415 - off in most clusters
+
+    return describe_object(engine, kind, owned, scope)
 
 
 async def _stop_engine(engine: Engine, live_settings: LiveSettings) -> None:

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from agent.access.audit_shipper import AuditShipper
     from api.access.authorize import FindOwner
     from api.access.identity import AccessSource
+    from api.audit.recorder import DescribeObject
     from api.http.query import Arguments
     from api.types.audit import AuditPage
     from engine.ports.log_delivery import LogDelivery
@@ -23,14 +24,24 @@ if TYPE_CHECKING:
 class NodeAudit:
     """Records the daemon's requests, and searches and ships the records of its node."""
 
-    def __init__(self, settings: Settings, source: AccessSource, find_owner: FindOwner) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        source: AccessSource,
+        find_owner: FindOwner,
+        describe_object: DescribeObject,
+    ) -> None:
         self._directory = settings.data_root / DIRECTORY_NAME
         self._log_config = LogConfig(settings.audit_log_driver, dict(settings.audit_log_opts))
         self._shipper: AuditShipper | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self.recorder = AuditRecorder(
             AuditEnv(
-                directory=self._directory, process=DAEMON, source=source, find_owner=find_owner
+                directory=self._directory,
+                process=DAEMON,
+                source=source,
+                find_owner=find_owner,
+                describe_object=describe_object,
             )
         )
 

@@ -22,5 +22,8 @@ def find_owner(engine: Engine, request: AccessRequest) -> OwnedObject:
             return OwnedObject(volume.stack, name=volume.name)
         case "networks" if network := env.networks.store.find(ref):
             return OwnedObject(network.stack, name=network.name)
+        case "plugins" if (plugins := engine.plugins.loaded_env) and ref:
+            plugin = plugins.store.resolve(ref)
+            return OwnedObject("", plugin.id, plugin.name if plugin.id.startswith(ref) else ref)
         case _:
             return OwnedObject("")

@@ -61,12 +61,52 @@ class Exchange:
     is_cut: bool = False
 
 
+class ObjectState(Struct, frozen=True, kw_only=True):
+    """An object at one time, for the audit log.
+
+    name:          "" for an object of which the cluster has only one.
+    fields:        its settings, as a value that msgspec can encode. They may be secret.
+    references:    the things that it uses, as in `secret:shop_key`. They must not be secret.
+    entitlements:  those that a restricted user needs to write it.
+    """
+
+    kind: str
+    id: str
+    name: str = ""
+    stack: str = ""
+    fields: object = None
+    references: frozenset[str] = frozenset()
+    entitlements: frozenset[str] = frozenset()
+
+
+class ObjectChange(Struct, frozen=True, kw_only=True):
+    """The change that a request has made to one object. It holds no secret.
+
+    sign:            `+` if the object is new, `-` if it is removed; else "".
+    paths:           the changed fields, with the same signs.
+    added, removed:  the references that the object has gained and lost.
+    revision:        the number of a service's new revision; 0 if there is none.
+    """
+
+    kind: str
+    id: str
+    name: str
+    stack: str
+    sign: str
+    paths: list[str]
+    added: list[str]
+    removed: list[str]
+    entitlements: list[str]
+    revision: int = 0
+
+
 class AuditAnnotations(Struct):
     """The facts for a request's audit record. Those that a route adds must hold no secret.
 
     name, stack:   the object's name and owner, if the path does not tell them.
     user:          the user who tries to log in.
     error:         a failure that the route reports inside a successful response.
+    old_state:     the object before a daemon changed it; a manager's store adds `changes` itself.
     opening:       the result that was recorded when the response's stream began.
     is_delegated:  another process has received the request, and records it.
     """
@@ -79,6 +119,8 @@ class AuditAnnotations(Struct):
     details: dict[str, Detail] = field(default_factory=dict)
     owned: OwnedObject | None = None
     exchange: Exchange = field(default_factory=Exchange)
+    changes: list[ObjectChange] = field(default_factory=list)
+    old_state: ObjectState | None = None
     opening: AccessResult | None = None
     is_delegated: bool = False
 

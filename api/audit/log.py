@@ -8,21 +8,42 @@ import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+import structlog
+from msgspec.structs import replace
+
 from api.access.identity import identify
 from api.access.operation import Operation
 from api.access.principal import SYSTEM
-from api.access.request import AccessRequest, AccessResult, AuditAnnotations, Exchange, OwnedObject
+from api.access.request import (
+    AccessRequest,
+    AccessResult,
+    AuditAnnotations,
+    Exchange,
+    ObjectState,
+    OwnedObject,
+)
 from api.access.table import find_operation
+from api.audit.core.change import compare_states
+from api.audit.core.details import find_container_reference, find_queried_path, find_requested_name
 from api.audit.core.outcome import Outcome, find_created_reference, judge
 from api.audit.core.record import build_loss_record, build_record
-from api.audit.core.selection import get_opening_result, is_end_recorded, is_recorded, is_refusal
+from api.audit.core.selection import (
+    changes_settings,
+    get_opening_result,
+    is_end_recorded,
+    is_recorded,
+    is_refusal,
+)
 from api.audit.files import list_series
 from api.audit.writer import RecordWriter
 from api.errors import SkepError, Unauthenticated, Unavailable
+from api.types.access import AccessPolicy
 from api.types.audit import AuditRecord
 
 if TYPE_CHECKING:
     from api.audit.recorder import AuditEnv
+
+log = structlog.get_logger(__name__)
 
 
 class AuditLogFull(Unavailable):
@@ -53,7 +74,8 @@ class AuditLog:
         if self._requests.is_full and not request.principal.is_local_root:
             raise AuditLogFull(self._node)
         # Look now, since the request may remove or rename its object.
-        request.annotations = self._create_annotations(request)
+        known = request.annotations = self._create_annotations(request)
+        known.old_state = self._describe(request.operation, known.owned)
 
     async def record_opening(self, request: AccessRequest) -> None:
         """Record a request whose stream is about to carry data."""
@@ -79,6 +101,11 @@ class AuditLog:
             outcome = Outcome(AccessResult.FAILED, outcome.status, known.error)
         if not known.is_delegated and is_end_recorded(known.opening, outcome.result):
             known.owned = known.owned or self._find_created(request, known)
+            if outcome.result is AccessResult.REFUSED:
+                known.owned = known.owned or self._find_queried(request, known)
+            elif outcome.result is AccessResult.SUCCEEDED:
+                self._add_change(request.operation, known)
+            self._name_container(request.operation, known)
             await self._write(request, known, outcome)
 
     def list_problems(self) -> list[str]:
@@ -114,6 +141,45 @@ class AuditLog:
         reference = find_created_reference(known.exchange) if action == "create" else ""
         match = find_operation("DELETE", f"{collection}/{reference}") if reference else None
         return None if match is None else self._find_object(*match)
+
+    def _find_queried(self, request: AccessRequest, known: AuditAnnotations) -> OwnedObject | None:
+        """Look up the object that a request names in a parameter, and not in its path."""
+        path = find_queried_path(request.operation, known.exchange)
+        match = find_operation("GET", path) if path else None
+        if match is None:
+            return None
+        known.name = known.name or find_requested_name(request.operation, known.exchange)
+        owned = self._find_object(*match) or OwnedObject("")
+        return (
+            OwnedObject(owned.stack) if known.name else replace(owned, name=owned.name or match[1])
+        )
+
+    def _name_container(self, operation: Operation, known: AuditAnnotations) -> None:
+        """Add the name of a container that the details have only by its id."""
+        ref = find_container_reference(operation, known.exchange)
+        match = find_operation("DELETE", f"/containers/{ref}") if ref else None
+        owned = None if match is None else self._find_object(*match)
+        if owned is None or owned.name in {"", ref}:
+            return
+        # The admins of one stack must not learn the names in another.
+        if known.owned is None or known.owned.stack in {"", owned.stack}:
+            known.details["container_name"] = owned.name
+
+    def _describe(self, operation: Operation, owned: OwnedObject | None) -> ObjectState | None:
+        if owned is None or not changes_settings(operation):
+            return None
+        scopes = (self._env.source.get_policy() or AccessPolicy()).Scopes
+        scope = next((scope for scope in scopes if owned.stack in scope.stacks), None)
+        try:
+            return self._env.describe_object(operation.resource, owned, scope)
+        except Exception:  # the request must run, and get the rest of its record
+            log.exception("audit.change_not_described", operation=operation.name)
+            return None
+
+    def _add_change(self, operation: Operation, known: AuditAnnotations) -> None:
+        new_state = self._describe(operation, known.owned)
+        if new_state is not None and (change := compare_states(known.old_state, new_state)):
+            known.changes.append(change)
 
     def _find_object(self, operation: Operation, target: str) -> OwnedObject | None:
         try:

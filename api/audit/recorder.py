@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from api.access.principal import Principal, PrincipalKind
-from api.access.request import AccessRequest, AccessResult
+from api.access.request import AccessRequest, AccessResult, ObjectState, OwnedObject
+from api.types.access import AccessScope
 from api.types.audit import MAX_RECORDS
 
 if TYPE_CHECKING:
@@ -32,6 +34,8 @@ SEARCH_PARAMETERS: Final[dict[str, tuple[Any, str]]] = {
 }
 """The parameters of a search, for the OpenAPI document."""
 
+DescribeObject = Callable[[str, OwnedObject, AccessScope | None], ObjectState | None]
+
 _POLICY_PATH: Final = "/cluster/access"
 
 
@@ -40,6 +44,7 @@ class AuditEnv:
     """The dependencies of a process's audit log.
 
     process:         DAEMON or MANAGER. Both share a node's directory.
+    describe_object: returns the state of an object of a kind, where no store reports changes.
     retried_errors:  the request had no effect, and is sent again; only that attempt is recorded.
     unknown_errors:  the request may or may not have had an effect.
     """
@@ -48,6 +53,7 @@ class AuditEnv:
     process: str
     source: AccessSource
     find_owner: FindOwner
+    describe_object: DescribeObject = lambda _kind, _owned, _scope: None
     retried_errors: tuple[type[Exception], ...] = ()
     unknown_errors: tuple[type[Exception], ...] = ()
 

@@ -15,7 +15,7 @@ from manager.cluster.tasks.refs import resolve_task
 from manager.core.objects.owners import get_owner
 from manager.core.objects.task import Task
 from manager.core.store.query import View
-from manager.core.store.tables import CONFIGS, NETWORKS, SECRETS, Table
+from manager.core.store.tables import CONFIGS, NETWORKS, NODES, SECRETS, Table
 from manager.secrets.core.history import list_versions
 from manager.secrets.core.names import get_original_name
 from manager.tunnel.core.references import require_exec_task, require_task
@@ -26,7 +26,7 @@ _OPERATIONS_ON_NAMES: Final = frozenset(
 """These also accept a name whose current version has been removed."""
 
 
-def find_owner(view: View, request: AccessRequest) -> OwnedObject:
+def find_owner(view: View, request: AccessRequest) -> OwnedObject:  # noqa: C901 - a case a kind
     """Return the object that a request's path names. Errors: NotFound, AmbiguousRef."""
     ref = request.target
     match request.operation.path.partition("/{")[0]:
@@ -49,6 +49,9 @@ def find_owner(view: View, request: AccessRequest) -> OwnedObject:
             network = resolve(NETWORKS, view.networks, ref)
             owner = get_owner(network) or _find_sharing_stack(request, NETWORKS, network.spec.Name)
             owned = OwnedObject(owner, network.id, network.spec.Name)
+        case "/nodes":
+            node = resolve(NODES, view.nodes, ref)
+            owned = OwnedObject("", node.id, node.display_name)
         case "/cluster/claims":
             claim = resolve_claim(view, ref)
             owned = OwnedObject(get_owner(claim), name=claim.name)

@@ -14,7 +14,7 @@ from api.access.operation import Operation, Reach
 from api.access.principal import PrincipalKind
 from api.access.request import AccessRequest
 from api.http.enforcer import PolicyEnforcer
-from api.http.principals import get_access_request
+from api.http.principals import get_access_request, get_annotations
 from api.http.query import Arguments, parse_pairs
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
@@ -36,6 +36,11 @@ def _create_dependency(name: str) -> Callable[[Request], Awaitable[Any]]:
 
 async def _get_cluster_env(request: Request) -> ClusterEnv:
     env: ClusterEnv = request.app.state.cluster_env
+    if (annotations := get_annotations(request.scope)) is not None:
+        from manager.access.audited_store import AuditedStore  # noqa: PLC0415 - mostly off
+
+        # Beneath a restricted user's store, so that it sees only the changes that are admitted.
+        env = replace(env, store=AuditedStore(env.store, annotations))
     checked = get_access_request(request.scope)
     if checked is None:
         return env

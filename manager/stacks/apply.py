@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable
 from msgspec.structs import replace
 
 from api.errors import Conflict
+from api.field_changes import diff_values
 from api.ids import new_object_id
 from api.types.cluster_networks import IPAMOptions, NetworkSpec
 from api.types.stacks import StackDeployRequest
@@ -23,7 +24,6 @@ from manager.secrets.core.references import find_newest_versions, with_versions
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
 from manager.stacks.core.admission import iter_hopeless_dependencies
-from manager.stacks.core.diff import diff_values
 from manager.stacks.core.members import (
     list_contents,
     list_networks,

@@ -8,6 +8,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from api.errors import Conflict
+from api.field_changes import diff_values
 from api.ids import new_object_id
 from api.labels import LabelScope, check_labels
 from api.types.contents import Cause
@@ -33,7 +34,6 @@ from manager.secrets.core.versions import make_current
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.source_specs import keeps_value
 from manager.stacks.changeset import Changeset
-from manager.stacks.core.diff import diff_values
 
 _DATA_CHANGE = FieldChange("Data", "(old content)", "(new content)")
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from api.access.control import AccessControl
 from api.access.principal import Principal
+from api.audit.recorder import MANAGER, AuditEnv, AuditRecorder
 from api.http.enforcer import PolicyEnforcer
 from api.types.access import AccessPolicy
 from manager.access.source import StoreAccessSource
@@ -26,12 +28,17 @@ _JSON = ((b"content-type", b"application/json"),)
 class ScopedApp:
     """Sends requests as Unix users, whose names in grants are `unix:NAME`."""
 
-    def __init__(self, cluster: SmallCluster) -> None:
+    def __init__(self, cluster: SmallCluster, audit_dir: Path | None = None) -> None:
         self.store = cluster.store
         source = StoreAccessSource()
         source.store = cluster.store
         enforcer = PolicyEnforcer(source, source.find_owner, lambda: cluster.store.now_ns() / 1e9)
-        access = AccessControl(enforcer)
+        self.recorder = audit_dir and AuditRecorder(
+            AuditEnv(
+                directory=audit_dir, process=MANAGER, source=source, find_owner=source.find_owner
+            )
+        )
+        access = AccessControl(enforcer, self.recorder)
         self._app = ManagerHttpApi(FakeLeadership(), FakeLeader(), cluster.store, access)
         self._app.state.cluster_env = cluster.env
         self._app.state.enforcer = enforcer

@@ -1,4 +1,4 @@
-"""Pick the details of a request for its record.
+"""Pick the details of a request for its record; `change.py` adds those of its effect.
 
 Only the parameters and fields that are named here can reach the log, so none of them may hold a
 secret. The request's headers are never read.
@@ -58,6 +58,20 @@ _PARAMETERS: Final[Mapping[str, tuple[str, ...]]] = {
     "SwarmLeave": ("force",),
     "SwarmUpdate": ("rotateWorkerToken", "rotateManagerToken", "rotateManagerUnlockKey"),
 }
+_QUERY_TARGETS: Final[Mapping[str, Mapping[str, str]]] = {
+    "StackSummaryList": {"ref": "/stacks/{}"},
+    "ServiceSummaryList": {"ref": "/services/{}", "stack": "/stacks/{}"},
+    "TaskSummaryList": {
+        "ref": "/tasks/{}",
+        "secret": "/secrets/{}/usage",
+        "service": "/services/{}",
+        "stack": "/stacks/{}",
+    },
+    "NodeSummaryList": {"ref": "/nodes/{}"},
+    "SecretSummaryList": {"ref": "/secrets/{}"},
+    "ImageCommit": {"container": "/containers/{}/json"},
+}
+"""The parameters that name an object, each with the path that inspects such an object."""
 
 
 class _Effect(Struct):
@@ -88,6 +102,20 @@ def find_requested_name(operation: Operation, exchange: Exchange) -> str:
     """Return the name of the object that a request without a target asks for; "" if none."""
     names = _pick_parameters(exchange, _NAME_PARAMETERS.get(operation.name, ())).values()
     return next(iter(names), "") or str(getattr(exchange.body, "Name", "") or "")
+
+
+def find_queried_path(operation: Operation, exchange: Exchange) -> str:
+    """Return the path that inspects the object in a request's parameters; "" if there is none."""
+    paths = _QUERY_TARGETS.get(operation.name, {})
+    refs = _pick_parameters(exchange, tuple(paths))
+    return next((paths[name].format(ref) for name, ref in refs.items()), "")
+
+
+def find_container_reference(operation: Operation, exchange: Exchange) -> str:
+    """Return the name or id of a container that is not the request's object; "" if none."""
+    if isinstance(exchange.body, NetworkConnectRequest | NetworkDisconnectRequest):
+        return exchange.body.Container
+    return _pick_parameters(exchange, _PARAMETERS.get(operation.name, ())).get("container", "")
 
 
 def find_labelled_stack(exchange: Exchange) -> str:

@@ -11,7 +11,15 @@ from api.access.credentials import hide_tokens
 from api.access.operation import Reach
 from api.access.ownership import choose_owner
 from api.access.principal import Principal, PrincipalKind
-from api.access.request import AccessRequest, AccessResult, AuditAnnotations, Detail, OwnedObject
+from api.access.request import (
+    AccessRequest,
+    AccessResult,
+    AuditAnnotations,
+    Detail,
+    ObjectChange,
+    OwnedObject,
+)
+from api.audit.core.change import CHANGE_KEYS, summarize_changes
 from api.audit.core.details import find_labelled_stack, find_requested_name, list_details
 from api.audit.core.outcome import Outcome
 from api.audit.core.selection import get_verb
@@ -22,8 +30,10 @@ from process.times import to_api_time
 
 MAX_NAME_LENGTH: Final = 256
 MAX_TEXT_LENGTH: Final = 1024
-_MAX_DETAILS: Final = 12
+MAX_CHANGE_LENGTH: Final = 8192
+_MAX_DETAILS: Final = 16
 _ELLIPSIS: Final = "..."
+_SINGLETON_KINDS: Final = frozenset({"cluster", "policy"})
 _OWNED_KINDS: Final = frozenset({"service", "container", "network", "volume", "secret", "config"})
 
 
@@ -41,6 +51,14 @@ def build_record(
     owned = known.owned or OwnedObject("")
     name = known.name or owned.name or request.target
     name = name or find_requested_name(operation, known.exchange)
+    stack = known.stack or _find_stack(request, known, name)
+    own: list[ObjectChange] = []
+    others: list[ObjectChange] = []
+    for change in known.changes:
+        (own if _is_own(change, request, owned, name) else others).append(change)
+    if own and own[0].name and not (known.name or owned.name):
+        name, owned = own[0].name, OwnedObject(stack, own[0].id)
+    details = list_details(operation, known.exchange) | summarize_changes(own, others, stack)
     return AuditRecord(
         ID=known.request_id,
         Time=format_time(time_ns),
@@ -54,8 +72,8 @@ def build_record(
         Kind=operation.resource,
         Object=_bound(name),
         ObjectID=_bound(owned.id if owned.id != name else ""),
-        Stack=_bound(known.stack or _find_stack(request, known, name)),
-        Details=_bound_details(list_details(operation, known.exchange) | known.details),
+        Stack=_bound(stack),
+        Details=_bound_details(details | known.details),
         Result=outcome.result.value,
         Status=outcome.status,
         Error=_bound(outcome.message, MAX_TEXT_LENGTH),
@@ -75,6 +93,16 @@ def build_loss_record(record_id: str, count: int, node: str, time_ns: int) -> Au
         Result=AccessResult.FAILED.value,
         Error="records were lost, because they could not be written in time",
     )
+
+
+def _is_own(change: ObjectChange, request: AccessRequest, owned: OwnedObject, name: str) -> bool:
+    """Return whether a change is one of the object that a request names."""
+    if change.id == owned.id or change.kind in _SINGLETON_KINDS:
+        return True
+    if request.operation.resource not in {change.kind, "access"}:
+        return False
+    is_by_id = bool(request.target) and not owned.name and change.id.startswith(short_id(name))
+    return is_by_id or change.name == name
 
 
 def _get_origin(principal: Principal) -> str:
@@ -98,21 +126,24 @@ def _find_stack(request: AccessRequest, known: AuditAnnotations, name: str) -> s
 
 
 def _bound_details(details: Mapping[str, Detail]) -> dict[str, Detail]:
-    return {key: _bound_detail(value) for key, value in islice(details.items(), _MAX_DETAILS)}
+    return {
+        key: _bound_detail(value, MAX_CHANGE_LENGTH if key in CHANGE_KEYS else MAX_TEXT_LENGTH)
+        for key, value in islice(details.items(), _MAX_DETAILS)
+    }
 
 
-def _bound_detail(value: Detail) -> Detail:
+def _bound_detail(value: Detail, max_length: int) -> Detail:
     if isinstance(value, str):
-        return _bound(value, MAX_TEXT_LENGTH)
+        return _bound(value, max_length)
     if not isinstance(value, list):
         return value
     items: list[str] = []
-    remaining = MAX_TEXT_LENGTH
+    remaining = max_length
     for item in value:
         if remaining <= 0:
             return [*items, _ELLIPSIS]
-        items.append(_bound(item, remaining))
-        remaining -= len(item) + 1
+        items.append(_bound(item, min(remaining, MAX_TEXT_LENGTH)))
+        remaining -= len(items[-1]) + 1
     return items
 
 

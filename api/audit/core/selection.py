@@ -37,6 +37,12 @@ def is_recorded(request: AccessRequest) -> bool:
     return True
 
 
+def changes_settings(operation: Operation) -> bool:
+    """Return whether an operation creates an object, or changes its settings."""
+    is_membership = operation.name in {"NetworkConnect", "NetworkDisconnect"}
+    return operation.action in {"create", "update"} and not is_membership
+
+
 def get_opening_result(operation: Operation) -> AccessResult | None:
     """Return the result to record before a stream sends data; None if only its end is recorded."""
     if operation.transfer is Transfer.HIJACK:

@@ -74,7 +74,10 @@ class ControlService:
             names = (exporter.Attrs.get("name") for exporter in request.Exporters)
             outputs = [exporter.Type for exporter in request.Exporters]
             call.access.annotate(
-                name=",".join(filter(None, names)), outputs=outputs, internal=request.Internal
+                name=",".join(filter(None, names)),
+                outputs=outputs,
+                internal=request.Internal,
+                allow=list(request.Entitlements),
             )
         build = self._builds.start(request)
         outcome: dict[str, str] | Status = Status(code=CANCELLED, message=CANCELED)

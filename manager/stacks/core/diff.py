@@ -2,36 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any, Final
-
-import msgspec
 from msgspec.structs import replace
 
+from api.field_changes import diff_values
 from api.task_labels import has_same_task_labels
 from api.types.services import ServiceSpec
 from api.types.stacks import FieldChange
 from manager.core.service_spec import with_defaults
 from manager.secrets.core.references import without_versions
 
-_LIST_KEYS: Final = {"Secrets": "SecretName", "Configs": "ConfigName", "Networks": "Target"}
-"""The field that identifies an item of these lists better than its position."""
-
 
 def diff_specs(old: ServiceSpec, new: ServiceSpec) -> list[FieldChange]:
     """Return the fields in which two specs differ once defaults are filled in."""
     return [] if old == new else diff_values(with_defaults(old), with_defaults(new))
-
-
-def diff_values(old: object, new: object, path: str = "") -> list[FieldChange]:
-    """Return the fields in which two values differ. An empty field equals an absent one."""
-    old, new = _drop_equal_fields(msgspec.to_builtins(old), msgspec.to_builtins(new))
-    before, after = dict(_flatten(path, old)), dict(_flatten(path, new))
-    return [
-        FieldChange(key, before.get(key), after.get(key))
-        for key in sorted(before.keys() | after.keys())
-        if before.get(key) != after.get(key)
-    ]
 
 
 def keep_equivalent_tasks(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
@@ -63,45 +46,3 @@ def is_same_release(first: ServiceSpec, second: ServiceSpec) -> bool:
         return replace(without_versions(spec.TaskTemplate), ForceUpdate=0), spec.EndpointSpec
 
     return select(first) == select(second) and has_same_task_labels(first.Labels, second.Labels)
-
-
-def _drop_equal_fields(old: Any, new: Any) -> tuple[Any, Any]:
-    """Return two JSON values without their equal fields, which are most and slow to flatten."""
-    if old == new:
-        return None, None
-    if not (old and new and isinstance(old, dict) and isinstance(new, dict)):
-        return old, new
-    pairs = {key: _drop_equal_fields(old.get(key), new.get(key)) for key in old.keys() | new.keys()}
-    return {k: pair[0] for k, pair in pairs.items()}, {k: pair[1] for k, pair in pairs.items()}
-
-
-def _flatten(path: str, value: Any) -> Iterator[tuple[str, str]]:
-    """Yield the path and the text of each value inside a JSON value."""
-    if value == {} and path.startswith("Mode."):  # the global modes have no fields
-        yield path, "{}"
-    elif isinstance(value, dict):
-        for key, item in value.items():
-            yield from _flatten(f"{path}.{key}" if path else key, item)
-    elif isinstance(value, list):
-        yield from _flatten_list(path, value)
-    elif value is not None:
-        yield path, value if isinstance(value, str) else msgspec.json.encode(value).decode()
-
-
-def _flatten_list(path: str, items: list[Any]) -> Iterator[tuple[str, str]]:
-    name = path.rpartition(".")[2]
-    if name == "Env" and len(variables := dict(_split_variables(items))) == len(items):
-        yield from _flatten(path, variables)
-    elif items and not isinstance(items[0], dict):
-        yield path, msgspec.json.encode(items).decode()
-    else:
-        by_key = {item.get(_LIST_KEYS.get(name)): item for item in items}
-        has_keys = None not in by_key and len(by_key) == len(items)
-        for key, item in by_key.items() if has_keys else enumerate(items):
-            yield from _flatten(f"{path}[{key}]", item)
-
-
-def _split_variables(items: list[str]) -> Iterator[tuple[str, str]]:
-    for item in items:
-        name, equals, text = item.partition("=")
-        yield name, text if equals else "(unset)"

@@ -69,7 +69,13 @@ def test_each_request_of_a_user_is_recorded_once(
     container = f"shop_web.1.{task['ID']}"
     fields = ("Node", "Operation", "Object", "Details", "Result")
     assert search(swarm[0], "stack=shop", *fields) == [
-        ("host0", "ServiceCreate", "shop_web", {"image": "busybox:latest"}, "succeeded"),
+        (
+            "host0",
+            "ServiceCreate",
+            "shop_web",
+            {"image": "busybox:latest", "revision": 1},
+            "succeeded",
+        ),
         ("host2", "ExecStart", container, command, "started"),
         ("host2", "ExecStart", container, {**command, "exit_code": 3}, "succeeded"),
         ("host2", "ContainerArchive", container, {"path": "/etc/hosts"}, "succeeded"),
@@ -120,6 +126,30 @@ def test_admin_of_a_scope_sees_only_its_stacks(swarm: Cluster, alice: UserClient
     assert search(swarm[0], "stack=blog", "User", "Verb", "Object", "Result") == [
         ("unix:root", "create", "blog_data", "succeeded"),
         ("alice", "delete", "blog_data", "refused"),
+    ]
+
+
+def test_records_of_a_node_come_from_its_objects(swarm: Cluster, alice: UserClient) -> None:
+    worker = swarm[2]
+    worker.docker("volume", "create", "-o", "o=bind", "-o", "type=none", "-o", "device=/srv", "srv")
+    worker.docker("network", "create", "side")
+    container_id = worker.docker(
+        "create", "--name=peek", "-v", "/etc:/host", "-p", "8002:80", "--cap-add=SYS_ADMIN",
+        f"--env=KEY={SECRET}", "busybox", "true",
+    ).stdout.strip()  # fmt: skip
+    worker.docker("update", "--pids-limit=9", container_id)
+    worker.docker("network", "connect", "side", container_id)
+    worker.docker("rm", "peek")
+
+    entitlements = ["host-networking", "host-paths", "privileged"]
+    references = ["host-path:/etc", "network:bridge", "port:8002/tcp"]
+    assert search(swarm[0], "object=srv&object=peek&object=side", "Details") == [
+        ({"references_added": ["host-path:/srv"], "entitlements": ["host-paths"]},),
+        ({},),
+        ({"image": "busybox", "references_added": references, "entitlements": entitlements},),
+        ({"changed": ["+HostConfig.PidsLimit"], "entitlements": entitlements},),
+        ({"container": container_id, "container_name": "peek"},),
+        ({},),
     ]
 
 
