@@ -3,23 +3,31 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import TypeVar
+from typing import Any, Final, TypeVar
 
-from api.access.operation import Operation
+from api.access.operation import Operation, Resource
 from api.access.redactor import Redactor
 from api.access.rights import Rights
 from api.errors import SkepError
 from manager.access.admission.changes import admit_changes
 from manager.access.checked_store import CheckedStore
 from manager.access.core.redaction import hide_service_names
-from manager.access.core.view import ScopedView
+from manager.access.core.view import ScopedView, Stacks
 from manager.cluster.env import ClusterEnv
 from manager.core.store.entry import Change
 from manager.core.store.query import View
+from manager.core.store.tables import CONFIGS, SECRETS, SYNC_PROBLEMS, Table
 from manager.core.store.transaction import Transaction
 from manager.store.interface import Store
 
 R = TypeVar("R")
+
+_CONTENT_TABLES: Final[tuple[tuple[Table[Any], Resource], ...]] = (
+    (SECRETS, "secret"),
+    (SYNC_PROBLEMS, "secret"),
+    (CONFIGS, "config"),
+)
+"""An operation on another kind, such as the overview, reads these only with the right to list."""
 
 
 def restrict_env(env: ClusterEnv, rights: Rights, operation: Operation) -> ClusterEnv:
@@ -28,28 +36,32 @@ def restrict_env(env: ClusterEnv, rights: Rights, operation: Operation) -> Clust
     A read sees the stacks in which the user has the operation's right. A write sees all objects,
     since it must avoid their names and ports.
     """
-    is_read = operation.method == "GET"
-    stacks = rights.get_stacks(operation.action, operation.resource) if is_read else None
-    store = ScopedStore(env.store, rights, stacks)
+    store = ScopedStore(env.store, rights, operation)
     return dataclasses.replace(env, store=store, rights=rights, redactor=Redactor(rights))
 
 
 class ScopedStore(CheckedStore):
-    """A `Store` that shows only `stacks` (None for all), and admits each change by `rights`."""
+    """A `Store` that shows what an operation may read, and admits each change by `rights`."""
 
-    def __init__(self, store: Store, rights: Rights, stacks: frozenset[str] | None) -> None:
+    def __init__(self, store: Store, rights: Rights, operation: Operation) -> None:
         super().__init__(store, self._admit)
         self._rights = rights
-        self._stacks = stacks
+        self._operation = operation
 
     def view(self) -> View:
         """Return the visible part of the current state."""
-        view = self._store.view()
-        if self._stacks is None:
+        view, rights, operation = self._store.view(), self._rights, self._operation
+        if operation.method != "GET":
             return view
-        by_stack = self._rights.scopes.by_stack
-        scopes = {by_stack[stack].Name: by_stack[stack] for stack in self._stacks}
-        return ScopedView(view.state, self._stacks, scopes.values())
+        stacks = rights.get_stacks(operation.action, operation.resource)
+        narrower = {
+            table.kind: _intersect(stacks, rights.get_stacks("list", kind))
+            for table, kind in _CONTENT_TABLES
+            if kind != operation.resource
+        }
+        by_name = rights.scopes.by_name
+        scopes = [by_name[name] for name in rights.by_scope]
+        return ScopedView(view.state, stacks, scopes, narrower)
 
     def _admit(self, tx: Transaction, change: Change[R]) -> R:
         try:
@@ -59,3 +71,9 @@ class ScopedStore(CheckedStore):
             raise
         admit_changes(tx, self._rights)
         return result
+
+
+def _intersect(first: frozenset[str] | None, second: frozenset[str] | None) -> Stacks:
+    if first is None:
+        return second
+    return first if second is None else first & second

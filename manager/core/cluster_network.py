@@ -14,7 +14,7 @@ from process.times import to_api_time
 
 def find_network(view: View | Transaction, network_id: str) -> Network | None:
     """Return a network by id: a swarm-scoped network, or a node-local one such as `host`."""
-    return NODE_LOCAL_NETWORKS.get(network_id) or view.networks.get(network_id)
+    return NODE_LOCAL_NETWORKS.get(network_id) or view.unfiltered.networks.get(network_id)
 
 
 def network_to_api(network: Network) -> ClusterNetwork:

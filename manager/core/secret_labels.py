@@ -43,7 +43,7 @@ def find_secret(view: View | Transaction, labels: Labels, name: str) -> Secret |
     """Return the secret with this name. If `labels` name a stack, its secrets take precedence."""
     stack = labels.get(_STACK_LABEL, "")
     for full_name in (f"{stack}_{name}", name) if stack else (name,):
-        secret = view.secrets.find(name=full_name)
+        secret = view.unfiltered.secrets.find(name=full_name)
         if secret is not None and not secret.is_internal:
             return secret
     return None

@@ -51,7 +51,7 @@ class TaskIndexCache:
         now_s, previous_s = asyncio.get_running_loop().time(), self._last_report_s
         self._last_report_s = now_s
         is_frequent = now_s - previous_s < _FREQUENT_S
-        is_worthwhile = is_frequent and len(View(store.view().state).tasks) in _WORTHWHILE_TASKS
+        is_worthwhile = is_frequent and len(store.view().unfiltered.tasks) in _WORTHWHILE_TASKS
         if (self._index is not None or is_worthwhile) and not self._lock.locked():
             async with self._lock:
                 await self._update(store.view(), range(_STEPS_PER_REPORT))

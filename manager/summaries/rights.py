@@ -15,7 +15,6 @@ from manager.access.store import restrict_env
 from manager.access.targets import find_owner
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.secret import Secret
-from manager.core.store.query import View
 
 _OPERATIONS: Final = {operation.name: operation for operation in OPERATIONS}
 
@@ -31,7 +30,7 @@ def authorize_as(env: ClusterEnv, request: AccessRequest, operation_name: str, r
     if not rights.allows_anywhere(verb, kind):
         raise MissingRight(rights.user, verb, kind, "in any scope")
     if operation.reach is Reach.TARGET:
-        unfiltered = View(env.store.view().state)
+        unfiltered = env.store.view().unfiltered
         owned = find_owner(unfiltered, replace(request, operation=operation, target=ref))
         rights.require(verb, kind, owned.stack, ref)
 

@@ -73,13 +73,13 @@ async def summarize_tasks(
 
 
 def _number_versions(view: View, secret: str) -> dict[str, int]:
-    versions = resolve_versions(View(view.state), SECRET, secret) if secret else []
+    versions = resolve_versions(view.unfiltered, SECRET, secret) if secret else []
     return {version.id: version.records[-1].number for version in versions}
 
 
 def _find_ids(view: View, ref: str, node: str, versions: Mapping[str, int]) -> set[str] | None:
     """Return the ids that these filters allow, in any scope; None if no filter is set."""
-    tasks, id_sets = View(view.state).tasks, []
+    tasks, id_sets = view.unfiltered.tasks, []
     if ref:
         id_sets.append({resolve_task(view.tasks, ref).id})
     if node:

@@ -1,27 +1,33 @@
-"""A view of the cluster that lists only the objects of some stacks.
+"""A view of the cluster that has only the objects of some stacks.
 
-Iteration, `by`, `count` and `lookup` are filtered, and cost as much as the stacks have objects.
-`get` and `find` are not: they follow a visible object's references, as to the ingress network.
+Every read is filtered, and a list costs as much as the stacks have objects. A table that is not
+named here is empty. Code that follows a visible object's reference, as to the ingress network,
+reads `unfiltered`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, Final, Generic
 
 from api.types.access import AccessScope
 from manager.core.objects.owners import get_owner
+from manager.core.store.memos import Memo
 from manager.core.store.query import Rows, RowSource, View
 from manager.core.store.state import StoreState
 from manager.core.store.tables import (
+    ACCESS_SETTINGS,
     CLAIMS,
+    CLUSTERS,
     CONFIGS,
     NETWORKS,
+    NODES,
     REVISIONS,
     ROLLOUTS,
     SECRETS,
     SERVICES,
+    SIGNING_KEYS,
     STACK_REVISIONS,
     SYNC_PROBLEMS,
     TASKS,
@@ -31,6 +37,13 @@ from manager.core.store.tables import (
 from manager.secrets.core.names import VERSION_OF_LABEL
 from manager.secrets.vault.core.problems import SERVER_PROBLEM_ID
 
+Stacks = Collection[str] | None
+"""The names of some stacks; None for the whole cluster."""
+
+_COMMON_KINDS: Final = frozenset(
+    table.kind for table in (CLUSTERS, NODES, ACCESS_SETTINGS, SIGNING_KEYS)
+)
+"""No stack owns these, and the status of each stack depends on them."""
 _OWNED_KINDS: Final = frozenset(
     table.kind for table in (SERVICES, NETWORKS, SECRETS, CONFIGS, CLAIMS, SYNC_PROBLEMS)
 )
@@ -51,55 +64,85 @@ def list_shared_names(scope: AccessScope, kind: str) -> list[str]:
 
 
 class ScopedView(View):
-    """The objects of `stacks`, those that `scopes` share, and everything that no stack can own."""
+    """The objects of `stacks`, those that their `scopes` share, and the cluster's common ones.
+
+    narrower:  by a table's kind, the stacks that replace `stacks` for that table.
+    """
 
     def __init__(
-        self, state: StoreState, stacks: Collection[str], scopes: Collection[AccessScope] = ()
+        self,
+        state: StoreState,
+        stacks: Stacks,
+        scopes: Collection[AccessScope] = (),
+        narrower: Mapping[str, Stacks] | None = None,
     ) -> None:
         super().__init__(state)
         self._stacks = stacks
         self._scopes = scopes
+        self._narrower = narrower or {}
+        self._unfiltered = View(state)
         self._rows: dict[str, Rows[Any]] = {}
+        self._shared_ids: dict[str, set[str]] = {}
+
+    @property
+    def unfiltered(self) -> View:
+        """The same state with all objects."""
+        return self._unfiltered
 
     def rows(self, table: Table[T]) -> Rows[T]:
         """Return the visible objects of one table."""
-        if table.kind not in _FILTERED_KINDS:
-            return super().rows(table)
         if table.kind not in self._rows:
-            source = _VisibleSource(
-                self._state.tables[table.kind],
-                lambda: self._list_ids(table),
-                lambda item: self._is_visible(table, item),
-            )
-            self._rows[table.kind] = _VisibleRows(table, source, super().rows(table))
+            self._rows[table.kind] = self._filter(table)
         return self._rows[table.kind]
 
-    def _is_visible(self, table: Table[Any], item: Any) -> bool:
+    def get_memo(self, table: Table[T], group: str) -> Memo:
+        """Return the memo that all views share, unless this view lacks the group's objects."""
+        is_whole = table.kind in _COMMON_KINDS or (table is TASKS and group in self.services)
+        return super().get_memo(table, group) if is_whole else {}
+
+    def _filter(self, table: Table[T]) -> Rows[T]:
+        source: Any = self._state.tables[table.kind]
+        if table.kind in _COMMON_KINDS:
+            return Rows(table, source)
+        if table.kind not in _FILTERED_KINDS:
+            return Rows(table, _VisibleSource(source, set, lambda _: False))
+        if (stacks := self._narrower.get(table.kind, self._stacks)) is None:
+            return Rows(table, source)
+        list_ids = partial(self._list_ids, table, stacks)
+        is_visible = partial(self._is_visible, table, stacks)
+        return Rows(table, _VisibleSource(source, list_ids, is_visible))
+
+    def _is_visible(self, table: Table[Any], stacks: Collection[str], item: Any) -> bool:
         if table.kind in _SERVICE_PART_KINDS or table is ROLLOUTS:
-            item = self.services.get(item.id if table is ROLLOUTS else item.service_id)
+            service_id = item.id if table is ROLLOUTS else item.service_id
+            return get_owner(self._unfiltered.services.get(service_id)) in stacks
         owner = get_owner(item)
-        return owner in self._stacks if owner else self._is_shared(table, item)
+        return owner in stacks if owner else item.id in self._get_shared_ids(table, stacks)
 
-    def _is_shared(self, table: Table[Any], item: Any) -> bool:
-        return item is not None and item.id in self._list_shared_ids(table)
-
-    def _list_ids(self, table: Table[Any]) -> set[str]:
+    def _list_ids(self, table: Table[Any], stacks: Collection[str]) -> set[str]:
         source = self._state.tables[table.kind]
         if table is ROLLOUTS:
-            return {id_ for id_ in self._list_ids(SERVICES) if source.get(id_) is not None}
+            return {id_ for id_ in self._list_ids(SERVICES, stacks) if source.get(id_) is not None}
         if table.kind in _SERVICE_PART_KINDS:
-            return {id_ for key in self._list_ids(SERVICES) for id_ in source.ids("service", key)}
+            service_ids = self._list_ids(SERVICES, stacks)
+            return {id_ for key in service_ids for id_ in source.ids("service", key)}
         index = "owner" if "owner" in table.indexes else "stack"
-        ids = {id_ for stack in self._stacks for id_ in source.ids(index, stack)}
-        return ids | self._list_shared_ids(table)
+        ids = {id_ for stack in stacks for id_ in source.ids(index, stack)}
+        return ids | self._get_shared_ids(table, stacks)
 
-    def _list_shared_ids(self, table: Table[Any]) -> set[str]:
-        rows = super().rows(table)
+    def _get_shared_ids(self, table: Table[Any], stacks: Collection[str]) -> set[str]:
+        if table.kind not in self._shared_ids:
+            self._shared_ids[table.kind] = self._list_shared_ids(table, stacks)
+        return self._shared_ids[table.kind]
+
+    def _list_shared_ids(self, table: Table[Any], stacks: Collection[str]) -> set[str]:
+        rows = self._unfiltered.rows(table)
         if table is SYNC_PROBLEMS:
-            return {SERVER_PROBLEM_ID} if SERVER_PROBLEM_ID in rows else set()
+            return {SERVER_PROBLEM_ID} if stacks and SERVER_PROBLEM_ID in rows else set()
         return {
             item.id
             for scope in self._scopes
+            if scope.stacks[0] in stacks
             for name in list_shared_names(scope, table.kind)
             for item in (*rows.by(name=name), *rows.by(label=f"{VERSION_OF_LABEL}={name}"))
             if not get_owner(item)
@@ -107,7 +150,7 @@ class ScopedView(View):
 
 
 class _VisibleSource(Generic[T]):
-    """A `RowSource` whose ids are limited to the visible objects."""
+    """A `RowSource` that is limited to the visible objects."""
 
     def __init__(
         self,
@@ -124,7 +167,8 @@ class _VisibleSource(Generic[T]):
         return self._list_ids()
 
     def get(self, object_id: str) -> T | None:
-        return self._source.get(object_id)
+        item = self._source.get(object_id)
+        return item if item is not None and self._is_visible(item) else None
 
     def ids(self, index: str, key: str) -> Collection[str]:
         return self._select_visible(self._source.ids(index, key))
@@ -137,7 +181,7 @@ class _VisibleSource(Generic[T]):
 
     def _select_visible(self, ids: Collection[str]) -> set[str]:
         if len(ids) <= _MAX_CHECKED_IDS:
-            return {id_ for id_ in ids if self.is_visible(id_)}
+            return {id_ for id_ in ids if self.get(id_) is not None}
         return self._visible_ids.intersection(ids)
 
     def all(self) -> Iterable[T]:
@@ -145,22 +189,3 @@ class _VisibleSource(Generic[T]):
 
     def size(self) -> int:
         return len(self._visible_ids)
-
-    def is_visible(self, object_id: str) -> bool:
-        item = self._source.get(object_id)
-        return item is not None and self._is_visible(item)
-
-
-class _VisibleRows(Rows[T]):
-    __slots__ = ("_all_rows", "_is_visible")
-
-    def __init__(self, table: Table[T], source: _VisibleSource[T], all_rows: Rows[T]) -> None:
-        super().__init__(table, source)
-        self._is_visible = source.is_visible
-        self._all_rows = all_rows
-
-    def find(self, **keys: str) -> T | None:
-        return self._all_rows.find(**keys)
-
-    def lookup(self, ref: str) -> list[T]:
-        return [item for item in super().lookup(ref) if self._is_visible(item.id)]

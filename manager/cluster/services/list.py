@@ -47,7 +47,7 @@ async def list_services(
     statuses = await _compute_statuses(view, page.items) if with_status else {}
 
     def render(service: StoredService) -> Service:
-        rendered = to_api(service, view.networks, status=statuses.get(service.id))
+        rendered = to_api(service, view.unfiltered.networks, status=statuses.get(service.id))
         return env.redactor.hide(rendered, "service", get_owner(service))
 
     return page.render(render)

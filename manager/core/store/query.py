@@ -207,6 +207,11 @@ class View:
         return self._state
 
     @property
+    def unfiltered(self) -> View:
+        """All objects, even in a restricted user's view: for a visible object's references."""
+        return self
+
+    @property
     def version(self) -> int:
         """The log index of the last change."""
         return self._state.version

@@ -169,6 +169,11 @@ class Transaction:
         self._journal.schema = self._draft.schema
 
     @property
+    def unfiltered(self) -> Transaction:
+        """The transaction itself, which has all objects: see `View.unfiltered`."""
+        return self
+
+    @property
     def schema(self) -> int:
         """The schema that written objects must fit."""
         return self._draft.base.schema

@@ -27,6 +27,7 @@ def load_root_cas(state: View | Transaction, label: str, name: str) -> str:
     """Return the certificates in a secret or config as PEM; "" for no name. Errors: InvalidSpec."""
     if not name:
         return ""
+    state = state.unfiltered
     secret_or_config = state.secrets.find(name=name) or state.configs.find(name=name)
     if secret_or_config is None:
         raise label_error(label, f"there is no secret or config {name}")

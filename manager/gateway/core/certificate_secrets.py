@@ -109,7 +109,7 @@ def _list_ids(secrets: Sequence[Secret]) -> tuple[str, ...]:
 
 
 def _find_last_two_versions(state: View | Transaction, newest: Secret) -> list[Secret]:
-    return list_versions(state.secrets, newest.spec.Name)[:-3:-1]
+    return list_versions(state.unfiltered.secrets, newest.spec.Name)[:-3:-1]
 
 
 def _read_bundle(

@@ -95,7 +95,7 @@ def select_certificate(view: View, host: str) -> ServedCertificate | None:
     """Return the certificate of a host name; None if the host is served over plain HTTP."""
     for spec, settings in _iter_certificate_settings(list_https_services(view, host)):
         if settings.is_acme:
-            acme_certificate = view.certificates.get(certificate_id(host))
+            acme_certificate = view.unfiltered.certificates.get(certificate_id(host))
             if acme_certificate is not None and acme_certificate.issued is not None:
                 return ServedCertificate(ACME, acme_certificate.issued)
         elif host in settings.hosts:

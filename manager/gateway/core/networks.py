@@ -52,7 +52,8 @@ def list_overlays(view: View | Transaction, spec: ServiceSpec) -> list[str]:
     return [
         network_id
         for network_id in list_service_networks(spec, "")
-        if (network := view.networks.get(network_id)) is None or not is_node_local(network.spec)
+        if (network := view.unfiltered.networks.get(network_id)) is None
+        or not is_node_local(network.spec)
     ]
 
 

@@ -141,7 +141,7 @@ def _iter_acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
     except InvalidSpec as error:
         yield f"no certificate can be ordered: {error.reason}"
         return
-    stored = view.certificates.get(certificate_id(host))
+    stored = view.unfiltered.certificates.get(certificate_id(host))
     issued, failure = (stored.issued, stored.failure) if stored else (None, None)
     reason = ORDER_IN_PROGRESS
     if failure is not None:
@@ -170,6 +170,7 @@ def _select_listed(view: View, problem: str) -> str:
     """Return a node's problem without the parts about services that a filtered view omits."""
 
     def select(part: re.Match[str]) -> str:
-        return "" if part[1] in view.services and not view.services.lookup(part[1]) else part[0]
+        is_omitted = part[1] in view.unfiltered.services and part[1] not in view.services
+        return "" if is_omitted else part[0]
 
     return _SERVICE_PROBLEM.sub(select, problem).removesuffix("; ")

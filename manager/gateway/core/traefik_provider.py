@@ -94,7 +94,8 @@ def _add_service(http: Document, view: View, service: Service, default_network: 
 def _choose_network(view: View, service: Service, name: str) -> str:
     """Return the id of the service's network `name`. Like Traefik, fall back to the first."""
     networks = [
-        view.networks.get(network_id) for network_id in list_service_networks(service.spec, "")
+        view.unfiltered.networks.get(network_id)
+        for network_id in list_service_networks(service.spec, "")
     ]
     # With `--config-from`, only the nodes know the tasks' addresses.
     ids_by_name = {

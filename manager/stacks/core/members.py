@@ -74,7 +74,7 @@ def with_network_names(view: View | Transaction, spec: ServiceSpec) -> ServiceSp
     def rename(attachments: list[NetworkAttachmentConfig]) -> list[NetworkAttachmentConfig]:
         return [
             replace(attachment, Target=network.spec.Name)
-            if (network := view.networks.get(attachment.Target))
+            if (network := view.unfiltered.networks.get(attachment.Target))
             else attachment
             for attachment in attachments
         ]

@@ -130,7 +130,7 @@ class TaskIndex:
 
     def move_to(self, view: View) -> None:
         """Mark the entries that differ in another state, even if the last update is unfinished."""
-        earlier, self._view = self._view, View(view.state)
+        earlier, self._view = self._view, view.unfiltered
         self._outdated_ids.update(view.list_changed_ids(TASKS, earlier))
         if len(earlier.tasks):  # otherwise all tasks are marked already
             self._mark_dependents(earlier, NODES, get_node_inputs)

@@ -159,9 +159,7 @@ def _check_audience(review: Review, stack: str, service: Service) -> None:
     if audience != identity_labels.VAULT_AUDIENCE or (scope and "*" in scope.VaultPaths):
         return
     user = review.rights.user
-    field = (
-        f"the audience {audience} of service {service.spec.Name} (it opens all of Vault)"
-    )
+    field = f"the audience {audience} of service {service.spec.Name} (it opens all of Vault)"
     if scope is None:
         raise AdminRequired(user, field)
     raise OutsideScope(user, field, f"add * to 'vault-paths' of the scope {scope.Name}")

@@ -9,8 +9,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from api.types.access import User
 from api.types.stacks import NAMESPACE_LABEL
 from manager.access.core.view import ScopedView
+from manager.core.objects.access import StoredUser
 from manager.core.objects.owners import get_owner
 from manager.core.store.migrate import SCHEMA
 from manager.core.store.query import View
@@ -78,3 +80,21 @@ def test_lists_read_no_objects_of_other_stacks(monkeypatch: pytest.MonkeyPatch) 
 
     assert [len(list(rows)) for rows in (*lists, view.tasks)] == [1, 1, 2, 2]
     assert read_ids == {"s0", "t0.0", "t0.1"}
+
+
+def test_lookups_by_id_and_name_find_no_objects_of_other_stacks() -> None:
+    view = ScopedView(build_state([("web", "", 1), ("web2", "", 1)]), {"web"})
+
+    assert [view.services.get("s1"), view.services.find(name="name1")] == [None, None]
+    assert ("t0.0" in view.tasks, "t1.0" in view.tasks) == (True, False)
+    assert view.unfiltered.services.require("s1").id == "s1"
+
+
+@pytest.mark.parametrize("stacks", [{"web"}, None])
+def test_tables_without_a_rule_are_empty(stacks: set[str] | None) -> None:
+    stored = StoredUser(id="u1", user=User(ID="u1", Name="alice"))
+    state = state_after(lambda tx: tx.users.create(stored), state=build_state([]), index=3)
+    users = ScopedView(state, stacks).users
+
+    assert (list(users), users.get("u1"), users.find(name="alice")) == ([], None, None)
+    assert len(View(state).users) == 1
