@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
+from api.access.unrestricted import UNRESTRICTED
 from api.types.system import BuildCache
 from engine.builder.cache.core.usage import CacheUsage
 from engine.builder.cache.usage import list_cache_usage as build_usage
@@ -44,7 +45,7 @@ def create_usage_providers(
 
 
 async def measure_containers(
-    env: ContainersEnv, version: Version, stacks: Stacks = None
+    env: ContainersEnv, version: Version, stacks: Stacks = UNRESTRICTED
 ) -> DiskUsage:
     """Return the containers with the sizes of their writable layers."""
     health = version >= _HEALTH_IN_LIST_SINCE
@@ -52,7 +53,7 @@ async def measure_containers(
     return sum_containers(rows)
 
 
-def count_objects(env: ContainersEnv, stacks: Stacks = None) -> ObjectCounts:
+def count_objects(env: ContainersEnv, stacks: Stacks = UNRESTRICTED) -> ObjectCounts:
     """Count the containers by state, and the images."""
     statuses = [record.state.status for record in env.store.select(stacks)]
     running = sum(status in {Status.RUNNING, Status.RESTARTING} for status in statuses)

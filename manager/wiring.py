@@ -10,6 +10,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from api.access.control import AccessControl
+from api.access.redactor import Redactor
+from api.access.unrestricted import UNRESTRICTED
 from api.addresses import local_address
 from api.audit.recorder import DIRECTORY_NAME
 from api.http.app import LazyRoutes
@@ -250,6 +252,8 @@ def _wire(
     cluster_env = ClusterEnv(
         node_id=node_id,
         store=store,
+        rights=UNRESTRICTED,
+        redactor=Redactor(UNRESTRICTED),
         members=status,
         issuer=issuer,
         external_issuer=CfsslIssuer(lambda: tls.credentials),

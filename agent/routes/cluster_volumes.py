@@ -15,6 +15,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Unavailable
 from api.filters import Filters, passes_label_filters
 from api.http.principals import build_principal_headers, delegate_record, get_principal, get_rights
@@ -44,7 +45,7 @@ class ManagerVolumes:
 
     async def find(self, ref: str) -> Volume | None:
         """Return a cluster volume; None if there is none, or if the manager does not answer."""
-        if not ref or get_rights(self.request.scope) is not None:
+        if not ref or get_rights(self.request.scope) is not UNRESTRICTED:
             return None
         return await self._read(f"/volumes/{quote(ref, safe='')}", Volume)
 

@@ -21,6 +21,7 @@ from agent.swarm.networks import (
     prune_node_networks,
     remove_node_network,
 )
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import NotFound
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.lists import describe_list, parse_page, respond_with_page
@@ -46,7 +47,7 @@ _get_id = attrgetter("Id")
 async def _from_app(request: Request) -> NodeNetworksEnv:
     env: NodeNetworksEnv = request.app.state.node_networks
     await env.wait_for_status()
-    if (rights := get_rights(request.scope)) is None:
+    if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
     from engine.access.networks import NetworkGuard  # noqa: PLC0415 - off in most clusters
 

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error, is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from api.access.principal import Principal
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Forbidden, NoSuchNetwork, Overloaded, SkepError
 from api.filters import Filters, passes_label_filters
 from api.http.principals import build_principal_headers
@@ -223,7 +224,7 @@ async def prune_node_networks(
 
     Errors:  InvalidFilter, InvalidArgument (until), Internal.
     """
-    stacks = env.guard.rights.get_stacks("delete", "network") if env.guard else None
+    stacks = env.guard.rights.get_stacks("delete", "network") if env.guard else UNRESTRICTED
     removed = (await prune(env.engine, filters, in_use, stacks)).NetworksDeleted or []
     if is_control_available(env.status()) and not filters.get("until", ()):
         for network in await _call_manager(env, "GET", "/networks", response_type=_NETWORK_LIST):

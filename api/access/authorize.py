@@ -12,6 +12,7 @@ from api.access.operation import Reach, Transfer
 from api.access.principal import Principal, PrincipalKind
 from api.access.request import AccessRequest, OwnedObject
 from api.access.rights import AdminRequired, MissingRight, Rights
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Unauthenticated
 
 FindOwner = Callable[[AccessRequest], OwnedObject]
@@ -42,8 +43,8 @@ class RoleCheck:
             if request.operation.reach is not Reach.PUBLIC:
                 raise
             rights = self.index.sum_grants("", ())
+        request.granted = UNRESTRICTED if rights.is_admin else rights
         if not rights.is_admin:
-            request.rights = rights
             self._check(request, rights)
 
     def is_authenticated(self, principal: Principal, now_s: float) -> bool:
@@ -60,7 +61,7 @@ class RoleCheck:
             rights = self._authenticate(replace(request), now_s)
         except Unauthenticated:
             return False
-        if rights.is_admin or request.rights is None:
+        if rights.is_admin or request.rights is UNRESTRICTED:
             return rights.is_admin
         # A write is yet to be judged by the limits of the scopes with which it began.
         scopes, earlier = rights.scopes, request.rights.scopes

@@ -14,6 +14,7 @@ from api.access.operation import Transfer
 from api.access.principal import Principal
 from api.access.request import AccessRequest, AccessResult
 from api.access.table import find_operation
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import NotFound, PermissionDenied, Unauthenticated
 
 log = structlog.get_logger(__name__)
@@ -83,9 +84,9 @@ class PageNotFound(NotFound):
 
 @dataclass(frozen=True, slots=True)
 class AccessControl:
-    """A process's authorizer and recorder. The default allows everything and records nothing."""
+    """A process's authorizer and recorder. Without an authorizer, it allows everything."""
 
-    authorizer: Authorizer | None = None
+    authorizer: Authorizer | None
     recorder: AccessRecorder | None = None
 
     def is_needed(self, principal: Principal, path: str) -> bool:
@@ -154,6 +155,8 @@ class _RequestCheck:
             except Exception as error:
                 await self.__aexit__(None, error, None)
                 raise
+        else:
+            request.granted = UNRESTRICTED
         if self._recorder is not None:
             self._recorder.begin(request)
         # A stream that began without a policy must also end when one forbids it.
@@ -195,4 +198,4 @@ def _get_result(request: AccessRequest, error: BaseException | None) -> AccessRe
     return AccessResult.FAILED if isinstance(error, Exception) else AccessResult.CANCELLED
 
 
-ALLOW_ALL: Final = AccessControl()
+ALLOW_ALL: Final = AccessControl(authorizer=None)

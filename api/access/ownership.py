@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from api.access.operation import Resource
 from api.access.rights import MissingRight, Rights
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import PermissionDenied
 
 
@@ -36,7 +37,7 @@ def check_name(rights: Rights, kind: Resource, name: str, stack: str) -> None:
 
 def _find_default_stack(rights: Rights, kind: Resource) -> str:
     stacks = rights.get_stacks("create", kind)
-    if stacks is None:
+    if stacks is UNRESTRICTED:
         return ""
     if not stacks:
         raise MissingRight(rights.user, "create", kind, "in any scope")

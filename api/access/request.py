@@ -10,9 +10,18 @@ from msgspec import Struct, field
 
 from api.access.operation import Operation
 from api.access.principal import Principal
+from api.access.unrestricted import Unrestricted
+from api.errors import PermissionDenied
 
 if TYPE_CHECKING:
     from api.access.rights import Rights
+
+
+class NotChecked(PermissionDenied):
+    """Code asked for the rights of a request that has not passed the access check."""
+
+    def __init__(self) -> None:
+        super().__init__("the request has not passed the access check")
 
 
 class OwnedObject(Struct, frozen=True):
@@ -130,7 +139,7 @@ class AccessRequest(Struct):
 
     target:      the name or id in the request's path, as the client wrote it; "" if there is none.
     user:        the principal's name in grants; "" without a policy, or if it is unknown.
-    rights:      None if nothing restricts the request: for an administrator, or without a policy.
+    granted:     None until the access check has found the principal's rights. Read `rights`.
     expires_s:   when the principal's credential expires, in seconds since the epoch.
     is_revoked:  the request was cancelled because the principal lost its rights.
     annotations: None unless the audit log records the request.
@@ -142,11 +151,18 @@ class AccessRequest(Struct):
     path: str = ""
     query: bytes = b""
     user: str = ""
-    rights: Rights | None = None
+    granted: Rights | Unrestricted | None = None
     owned: OwnedObject | None = None
     expires_s: int | None = None
     is_revoked: bool = False
     annotations: AuditAnnotations | None = None
+
+    @property
+    def rights(self) -> Rights | Unrestricted:
+        """The principal's rights. Errors: NotChecked."""
+        if self.granted is None:
+            raise NotChecked
+        return self.granted
 
     def annotate(
         self, *, name: str = "", stack: str = "", user: str = "", error: str = "", **details: Detail

@@ -15,6 +15,7 @@ from api.access.principal import Principal, PrincipalKind
 from api.access.rights import AdminRequired, MissingRight, Requirement, Rights
 from api.access.roles import ALL, KINDS, VERBS
 from api.access.table import OPERATIONS
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.errors import InvalidArgument, PermissionDenied
 from api.types.access import Entitlement, Grant
 from api.types.access_status import AccessDecision, WhoAmI
@@ -68,10 +69,10 @@ def check_choice(noun: str, text: str, choices: Iterable[str]) -> None:
         raise InvalidArgument(f"unknown {noun} {text[:64]!r}: expected one of {', '.join(words)}")
 
 
-def decide(rights: Rights | None, question: AccessQuestion) -> AccessDecision:
+def decide(rights: Rights | Unrestricted, question: AccessQuestion) -> AccessDecision:
     """Return whether the rights suffice."""
     try:
-        if rights is not None and not rights.is_admin:
+        if rights is not UNRESTRICTED and not rights.is_admin:
             _require(rights, question)
     except PermissionDenied as error:
         return AccessDecision(IsAllowed=False, Reason=error.reason)
@@ -79,18 +80,22 @@ def decide(rights: Rights | None, question: AccessQuestion) -> AccessDecision:
 
 
 def choose_rights(
-    source: AccessSource, index: GrantIndex, own: Rights | None, user: str, groups: list[str]
-) -> Rights | None:
+    source: AccessSource,
+    index: GrantIndex,
+    own: Rights | Unrestricted,
+    user: str,
+    groups: list[str],
+) -> Rights | Unrestricted:
     """Return the sender's rights, or those of the user and groups that an administrator names.
 
     Errors:  AdminRequired.
     """
     if not (user or groups):
         return own
-    if own is not None:
+    if own is not UNRESTRICTED:
         raise AdminRequired(own.user, "asking for another user")
     if source.get_policy() is None:
-        return None
+        return UNRESTRICTED
     known = source.find_user(user)
     all_groups = [*groups, *(known.Groups if known else ())]
     return index.sum_grants(user or "a member", index.list_grants(user, all_groups))
@@ -100,7 +105,7 @@ def describe_user(
     principal: Principal,
     source: AccessSource,
     index: GrantIndex,
-    rights: Rights | None,
+    rights: Rights | Unrestricted,
     now_s: float,
 ) -> WhoAmI:
     """Describe the sender of a request, who has these rights. Errors: Unauthenticated."""
@@ -115,9 +120,9 @@ def describe_user(
         Method=principal.kind.value,
         Expires=identity.expires_s or 0,
         HasPolicy=source.get_policy() is not None,
-        IsUnrestricted=rights is None,
+        IsUnrestricted=rights is UNRESTRICTED,
         Grants=grants,
-        Rights={} if rights is None else list_rights(rights),
+        Rights={} if rights is UNRESTRICTED else list_rights(rights),
     )
 
 
@@ -165,7 +170,7 @@ def _require(rights: Rights, question: AccessQuestion) -> None:
         candidates = [""]
     elif question.stack and kind not in _SHARED_KINDS:
         candidates = [question.stack]
-    elif stacks is None:
+    elif stacks is UNRESTRICTED:
         candidates = ["", *rights.scopes.by_stack]
     elif not (candidates := sorted(stacks)):
         raise MissingRight(rights.user, verb, kind, "in any scope")

@@ -10,6 +10,7 @@ from msgspec import Struct
 from api.access.operation import Action, Resource
 from api.access.roles import ADMIN, ALL, Right
 from api.access.scopes import ScopeIndex
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.errors import PermissionDenied
 from api.types.access import AccessScope, Entitlement, Grant
 
@@ -132,11 +133,11 @@ class Rights:
         """Return whether the user has a right in at least one scope."""
         return (verb, kind) in self._anywhere
 
-    def get_stacks(self, verb: Action, kind: Resource) -> frozenset[str] | None:
-        """Return the stacks in which the user has a right; None for the whole cluster."""
+    def get_stacks(self, verb: Action, kind: Resource) -> frozenset[str] | Unrestricted:
+        """Return the stacks in which the user has a right; UNRESTRICTED for the whole cluster."""
         right = (verb, kind)
         if right in self.cluster.rights:
-            return None
+            return UNRESTRICTED
         if right not in self._stacks:
             self._stacks[right] = frozenset(
                 stack
@@ -145,6 +146,11 @@ class Rights:
                 for stack in self.scopes.by_name[name].stacks
             )
         return self._stacks[right]
+
+    def list_granted_stacks(self, verb: Action, kind: Resource) -> frozenset[str]:
+        """Return the stacks in which the user has a right, unless it is in the whole cluster."""
+        stacks = self.get_stacks(verb, kind)
+        return frozenset() if stacks is UNRESTRICTED else stacks
 
     def is_entitled(self, entitlement: Entitlement, stack: str) -> bool:
         """Return whether the user has an entitlement in a stack."""

@@ -23,6 +23,7 @@ from api.access.request import (
     OwnedObject,
 )
 from api.access.table import find_operation
+from api.access.unrestricted import UNRESTRICTED
 from api.audit.core.change import compare_states
 from api.audit.core.details import find_container_reference, find_queried_path, find_requested_name
 from api.audit.core.outcome import Outcome, find_created_reference, judge
@@ -183,7 +184,9 @@ class AuditLog:
 
     def _find_object(self, operation: Operation, target: str) -> OwnedObject | None:
         try:
-            return self._env.find_owner(AccessRequest(operation, SYSTEM, target))
+            return self._env.find_owner(
+                AccessRequest(operation, SYSTEM, target, granted=UNRESTRICTED)
+            )
         except SkepError:
             return None
 

@@ -27,6 +27,7 @@ class AccessMiddleware:
         principal = get_principal(scope)
         if self._access.is_needed(principal, scope["path"]):
             return self._serve_checked(principal, scope, receive, send)
+        scope["state"].setdefault(ACCESS_KEY, None)
         return self._app(scope, receive, send)
 
     async def _serve_checked(

@@ -56,7 +56,7 @@ class Api:
     Callers include the routers, and set their dependencies on `state` (`<feature>_env`).
     """
 
-    def __init__(self, access: AccessControl = ALLOW_ALL) -> None:
+    def __init__(self, access: AccessControl) -> None:
         self.access = access
         self.state = SimpleNamespace()
         self.routes: list[RouteSpec] = []
@@ -117,9 +117,7 @@ class Api:
 
     def _build_middleware_stack(self) -> ASGIApp:
         """Return the routes behind `ApiMiddleware`, the forwarders and the access check."""
-        app: ASGIApp = self._dispatcher
-        if self.access is not ALLOW_ALL:
-            app = AccessMiddleware(app, self.access)
+        app: ASGIApp = AccessMiddleware(self._dispatcher, self.access)
         for wrap in self._forwarders:
             app = wrap(app)
         if self.access is not ALLOW_ALL:

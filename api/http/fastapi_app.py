@@ -7,7 +7,7 @@ from fastapi.exceptions import RequestValidationError
 from fastapi.middleware.asyncexitstack import AsyncExitStackMiddleware
 from starlette.types import Receive, Scope, Send
 
-from api.access.control import ALLOW_ALL, AccessControl
+from api.access.control import AccessControl
 from api.errors import InvalidArgument
 from api.http.app import Api
 from api.http.routing import RouteSpec
@@ -16,7 +16,7 @@ from api.http.routing import RouteSpec
 class FastApiApp(Api):
     """An `Api` on which FastAPI's router serves the routes that `Dispatcher` cannot."""
 
-    def __init__(self, access: AccessControl = ALLOW_ALL) -> None:
+    def __init__(self, access: AccessControl) -> None:
         super().__init__(access)
         self._router = APIRouter(redirect_slashes=False)
         self._router_app = AsyncExitStackMiddleware(self._router)

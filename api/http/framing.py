@@ -277,7 +277,7 @@ class FramingProtocol(HttpToolsProtocol):
 
     def _parse_head(self, raw: bytes) -> None:
         """Feed a head to the parser, and continue with the phase that it announces."""
-        if raw == HTTP2_PREFACE and self.cycle is None:
+        if raw == HTTP2_PREFACE and self.cycle is None:  # type: ignore[comparison-overlap]  # uvicorn begins with None
             raw, self._has_http2_preface = _GRPC_UPGRADE_REQUEST, True
         may_upgrade = b"upgrade" in raw.lower()
         self.wants_upgrade = may_upgrade and _CONNECTION_UPGRADE.search(raw) is not None
@@ -372,7 +372,7 @@ class FramingProtocol(HttpToolsProtocol):
         """Close the connection, but let a client that is still sending read the response first."""
         self._stop_serving()
         self.connections.discard(self)
-        if self.cycle is not None:
+        if self.cycle is not None:  # type: ignore[comparison-overlap]  # uvicorn begins with None
             self.cycle.disconnected = not self.cycle.response_complete
             self.cycle.message_event.set()
         self._is_closing = True

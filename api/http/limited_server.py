@@ -43,7 +43,7 @@ class LimitedServer(ApiServer):
         """Stop accepting, and end all connections at once."""
         await self._stop_accepting()
         for connection in self._connections:
-            if connection.transport is not None:
+            if connection.transport is not None:  # type: ignore[comparison-overlap]  # uvicorn begins with None
                 connection.transport.abort()
 
     def _create_unix_protocol(self) -> asyncio.Protocol:

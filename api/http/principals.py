@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from starlette.types import Scope
 
+from api.access.operation import Operation
 from api.access.principal import (
     SYSTEM,
     Principal,
@@ -21,7 +22,8 @@ from api.access.principal import (
     decode_principal,
     encode_principal,
 )
-from api.access.request import AccessRequest, AuditAnnotations, Detail
+from api.access.request import AccessRequest, AuditAnnotations, Detail, NotChecked
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.http.hijack import get_connection
 
 if TYPE_CHECKING:
@@ -35,7 +37,10 @@ BEHIND_DAEMON_KEY: Final = "is_behind_daemon"
 """Set in a scope's state if the request arrived on the socket that the daemon forwards to."""
 
 ACCESS_KEY: Final = "access"
-"""The key in a scope's state for its `AccessRequest`, once the access check has allowed it."""
+"""The key in a scope's state for its `AccessRequest`, once the access check has allowed it.
+
+Its value is None if the check found that the request needs neither a decision nor a record.
+"""
 
 Header = tuple[bytes, bytes]
 
@@ -66,10 +71,19 @@ def get_access_request(scope: Scope) -> AccessRequest | None:
     return request
 
 
-def get_rights(scope: Scope) -> Rights | None:
-    """Return the rights that limit a request; None for an administrator, or without a policy."""
+def get_rights(scope: Scope) -> Rights | Unrestricted:
+    """Return the rights that limit a request. Errors: NotChecked, as in a forwarder."""
+    if ACCESS_KEY not in scope["state"]:
+        raise NotChecked
     request = get_access_request(scope)
-    return None if request is None else request.rights
+    return UNRESTRICTED if request is None else request.rights
+
+
+def get_operation(scope: Scope) -> Operation:
+    """Return the operation of a restricted user's request. Errors: NotChecked."""
+    if (request := get_access_request(scope)) is None:
+        raise NotChecked
+    return request.operation
 
 
 def get_annotations(scope: Scope) -> AuditAnnotations | None:

@@ -10,6 +10,7 @@ from functools import lru_cache
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import NoSuchContainer, SkepError
 from api.references import parse_normalized
 from api.types.containers import (
@@ -49,7 +50,7 @@ async def list_containers(
     filters: ContainerFilters | None = None,
     health: bool = True,
     manifests: bool = False,
-    stacks: Stacks = None,
+    stacks: Stacks = UNRESTRICTED,
 ) -> list[ContainerSummary]:
     """Return container summaries, newest first.
 

@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping
 
 from msgspec import Struct
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import SkepError
 from api.filters import passes_label_filters
 from engine.containers.env import ContainersEnv
@@ -25,7 +26,9 @@ class ContainerPruneResponse(Struct, frozen=True):
 
 
 async def prune(
-    env: ContainersEnv, filters: Mapping[str, Collection[str]] | None = None, stacks: Stacks = None
+    env: ContainersEnv,
+    filters: Mapping[str, Collection[str]] | None = None,
+    stacks: Stacks = UNRESTRICTED,
 ) -> ContainerPruneResponse:
     """Remove the stopped containers that match the `label`, `label!` and `until` filters.
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import AmbiguousPrefix, Conflict, NoSuchContainer
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status
@@ -53,7 +54,7 @@ class ContainerStore:
 
     def select(self, stacks: Stacks) -> list[ContainerRecord]:
         """Return the containers of some stacks, in no particular order."""
-        if stacks is None:
+        if stacks is UNRESTRICTED:
             return self.all()
         return [self._by_id[key] for stack in stacks for key in self._ids_by_stack.get(stack, ())]
 

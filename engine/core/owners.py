@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
+
 COMPOSE_PROJECT_LABEL: Final = "com.docker.compose.project"
 STACK_LABELS: Final = ("com.docker.stack.namespace", COMPOSE_PROJECT_LABEL)
 
-Stacks = Collection[str] | None
-"""The stacks to whose objects an operation is limited; None for all objects."""
+Stacks = Collection[str] | Unrestricted
+"""The stacks to whose objects an operation is limited."""
 
 
 def find_labelled_stack(labels: Mapping[str, str] | None) -> str:
@@ -19,4 +21,4 @@ def find_labelled_stack(labels: Mapping[str, str] | None) -> str:
 
 def is_selected(stack: str, stacks: Stacks) -> bool:
     """Return whether an operation that is limited to `stacks` includes the objects of a stack."""
-    return stacks is None or stack in stacks
+    return stacks is UNRESTRICTED or stack in stacks

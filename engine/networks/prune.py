@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from api.access.unrestricted import UNRESTRICTED
 from api.filters import Filters, passes_label_filters
 from api.types.networks import NetworkPruneResponse
 from engine.core.owners import Stacks, is_selected
@@ -17,7 +18,7 @@ _KEYS = frozenset({"label", "label!", "until"})
 
 
 async def prune(
-    env: NetworksEnv, filters: Filters, in_use: Collection[str] = (), stacks: Stacks = None
+    env: NetworksEnv, filters: Filters, in_use: Collection[str] = (), stacks: Stacks = UNRESTRICTED
 ) -> NetworkPruneResponse:
     """Remove the unused networks that match the filters, and return their names.
 

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 from starlette.requests import Request
 
 from api.access.request import AccessRequest
+from api.access.unrestricted import UNRESTRICTED
 from api.http.principals import get_access_request
 from api.http.routing import Depends
 from engine.builder.buildkit.lazy_server import LazyBuildServer
@@ -29,7 +30,7 @@ async def _get_images(request: Request) -> ImagesEnv:
     """Return the images that the user sees with the verb and the kind of the request's row."""
     env: ImagesEnv = request.app.state.images_env
     checked = get_access_request(request.scope)
-    if checked is None or checked.rights is None:
+    if checked is None or checked.rights is UNRESTRICTED:
         return env
     from engine.images.access.views import restrict_images  # noqa: PLC0415 - off in most clusters
 
@@ -46,7 +47,7 @@ def get_user(request: Request) -> str:
 
 def restrict_build_env(env: BuildEnv, checked: AccessRequest | None) -> BuildEnv:
     """Return the builder that a request or a gRPC call may use. Errors: PermissionDenied."""
-    if checked is None or checked.rights is None:
+    if checked is None or checked.rights is UNRESTRICTED:
         return env
     from engine.builder.access.views import restrict_builds  # noqa: PLC0415 - off in most clusters
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from starlette.requests import Request
 
 from api.access.operation import Action, Resource
+from api.access.unrestricted import UNRESTRICTED
 from api.http.principals import get_rights
 from engine.core.owners import Stacks
 from engine.events.bus import EventCheck
@@ -21,14 +22,14 @@ if TYPE_CHECKING:
 
 
 def get_stacks(request: Request, verb: Action, kind: Resource) -> Stacks:
-    """Return the stacks in which the user has a right; None if it is not limited to any."""
+    """Return the stacks in which the user has a right."""
     rights = get_rights(request.scope)
-    return None if rights is None else rights.get_stacks(verb, kind)
+    return UNRESTRICTED if rights is UNRESTRICTED else rights.get_stacks(verb, kind)
 
 
 def get_guard(request: Request) -> ContainerGuard | None:
     """Return the checks of containers and execs."""
-    if (rights := get_rights(request.scope)) is None:
+    if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return None
     from engine.access.containers import ContainerGuard
 
@@ -43,7 +44,7 @@ def check_entry(request: Request, container_id: str) -> None:
 
 def get_volume_guard(request: Request) -> VolumeGuard | None:
     """Return the checks of volumes."""
-    if (rights := get_rights(request.scope)) is None:
+    if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return None
     from engine.access.volumes import VolumeGuard
 
@@ -52,7 +53,7 @@ def get_volume_guard(request: Request) -> VolumeGuard | None:
 
 def get_event_check(request: Request) -> EventCheck | None:
     """Return the check of the events that the user may see."""
-    if (rights := get_rights(request.scope)) is None:
+    if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return None
     from engine.access.system import may_watch
 
@@ -61,7 +62,7 @@ def get_event_check(request: Request) -> EventCheck | None:
 
 def restrict_system(request: Request, env: SystemEnv) -> SystemEnv:
     """Return the environment with counts and disk usage limited to the user's scopes."""
-    if (rights := get_rights(request.scope)) is None:
+    if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
     from engine.access import system
 

@@ -9,6 +9,7 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument, PermissionDenied, SkepError
 from api.filters import Filters
 from api.go_json import decode_like_go
@@ -273,7 +274,7 @@ async def remove_image(name: str, request: Request, env: Images, query: Query) -
     """Remove or untag an image."""
     query = query.without_newer_than(get_api_version(request), {"platforms": (1, 50)})
     platforms = _parse_platforms(query, "platforms")
-    if (rights := get_rights(request.scope)) is not None:
+    if (rights := get_rights(request.scope)) is not UNRESTRICTED:
         from engine.images.access.views import check_removable  # noqa: PLC0415 - rarely on
 
         check_removable(request.app.state.images_env, rights, name)

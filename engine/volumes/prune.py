@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Conflict, NotFound
 from api.filters import Filters, passes_label_filters
 from api.types.claims import CLAIM_LABEL
@@ -15,7 +16,11 @@ from engine.volumes.remove import remove
 
 
 async def prune(
-    env: VolumesEnv, filters: Filters, *, all_by_default: bool = False, stacks: Stacks = None
+    env: VolumesEnv,
+    filters: Filters,
+    *,
+    all_by_default: bool = False,
+    stacks: Stacks = UNRESTRICTED,
 ) -> VolumesPruneResponse:
     """Remove unused anonymous volumes, and with the filter `all` unused named volumes too.
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from api.access.unrestricted import UNRESTRICTED
 from api.types.volumes import Volume, VolumeUsage
 from engine.core.owners import Stacks
 from engine.volumes.env import VolumesEnv
 from engine.volumes.inspect import to_api
 
 
-async def usage(env: VolumesEnv, stacks: Stacks = None) -> list[Volume]:
+async def usage(env: VolumesEnv, stacks: Stacks = UNRESTRICTED) -> list[Volume]:
     """Return every local volume with its size in bytes and its reference count."""
     volumes: list[Volume] = []
     for record in env.store.select_local(stacks):

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from api.access.principal import SYSTEM, encode_principal
 from api.access.rights import Rights
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.audit.core.query import AuditQuery, merge_pages
 from api.audit.search import encode_query
 from api.engineless import has_engine
@@ -46,10 +47,9 @@ class AuditSearchEnv:
     open_stream: Callable[[str, RequestHead], Awaitable[TunnelStream]]
 
 
-def restrict_query(query: AuditQuery, rights: Rights | None) -> AuditQuery:
+def restrict_query(query: AuditQuery, rights: Rights | Unrestricted) -> AuditQuery:
     """Limit a search to the stacks whose records a user may read. Errors: MissingRight."""
-    stacks = None if rights is None else rights.get_stacks("list", "audit")
-    if rights is None or stacks is None:
+    if rights is UNRESTRICTED or (stacks := rights.get_stacks("list", "audit")) is UNRESTRICTED:
         return query
     for stack in query.filters.get("stack", ()):
         rights.require("list", "audit", stack)

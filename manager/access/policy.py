@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from api.access.grants import NO_POLICY
 from api.access.identity import ANONYMOUS_USER
 from api.access.rights import Rights
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.errors import NotFound
 from api.types.access import AccessPolicy, Grant
 from api.types.access_status import AccessChange, ScopeStatus
@@ -45,7 +46,7 @@ def inspect_policy(env: ClusterEnv) -> AccessPolicy:
     return _require_policy(env.store.view())
 
 
-def list_grants(env: ClusterEnv, rights: Rights | None) -> list[Grant]:
+def list_grants(env: ClusterEnv, rights: Rights | Unrestricted) -> list[Grant]:
     """Return the grants in the scopes that the user manages. Errors: NoAccessPolicy."""
     return [g for g in inspect_policy(env).Grants if may_manage(rights, "list", g.Scope)]
 
@@ -56,7 +57,7 @@ def list_scopes(env: ClusterEnv) -> list[ScopeStatus]:
     usages = (
         (scope, compute_scope_usage(view, scope))
         for scope in _require_policy(view).Scopes
-        if rights is None or rights.allows("list", "stack", scope.stacks[0])
+        if rights is UNRESTRICTED or rights.allows("list", "stack", scope.stacks[0])
     )
     return [
         ScopeStatus(
@@ -99,7 +100,7 @@ async def remove_policy(env: ClusterEnv) -> AccessChange:
     return AccessChange(Changes=["- access control"], Warnings=warnings)
 
 
-async def add_grant(env: ClusterEnv, grant: Grant, rights: Rights | None) -> AccessChange:
+async def add_grant(env: ClusterEnv, grant: Grant, rights: Rights | Unrestricted) -> AccessChange:
     """Add a grant. Errors: NoAccessPolicy, InvalidArgument, PermissionDenied."""
 
     def edit(tx: Transaction) -> AccessPolicy:
@@ -111,7 +112,9 @@ async def add_grant(env: ClusterEnv, grant: Grant, rights: Rights | None) -> Acc
     return await _change_policy(env, edit, _list_subject_warnings(view, [grant]))
 
 
-async def remove_grant(env: ClusterEnv, grant: Grant, rights: Rights | None) -> AccessChange:
+async def remove_grant(
+    env: ClusterEnv, grant: Grant, rights: Rights | Unrestricted
+) -> AccessChange:
     """Remove a grant. Errors: NotFound, PermissionDenied."""
     return await _change_policy(
         env, lambda tx: without_grant(_require_policy(tx), grant, rights), []

@@ -8,6 +8,7 @@ from typing import Any, Final, TypeVar
 from api.access.operation import Operation, Resource
 from api.access.redactor import Redactor
 from api.access.rights import Rights
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.errors import SkepError
 from manager.access.admission.changes import admit_changes
 from manager.access.checked_store import CheckedStore
@@ -73,7 +74,9 @@ class ScopedStore(CheckedStore):
         return result
 
 
-def _intersect(first: frozenset[str] | None, second: frozenset[str] | None) -> Stacks:
-    if first is None:
+def _intersect(
+    first: frozenset[str] | Unrestricted, second: frozenset[str] | Unrestricted
+) -> Stacks:
+    if first is UNRESTRICTED:
         return second
-    return first if second is None else first & second
+    return first if second is UNRESTRICTED else first & second

@@ -7,6 +7,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from api.access.request import AccessRequest, OwnedObject
+from api.access.unrestricted import UNRESTRICTED
 from manager.access.core.view import list_shared_names
 from manager.claims.operations import resolve_claim
 from manager.cluster.refs import resolve
@@ -71,7 +72,7 @@ def _find_version(view: View, table: Table[Any], request: AccessRequest) -> Owne
     version = versions[-1] if versions else resolve(table, rows, ref)
     name = get_original_name(version)
     owner = get_owner(version)
-    if request.rights is not None:
+    if request.rights is not UNRESTRICTED:
         others = {get_owner(other) for other in (*list_versions(rows, name), *rows.by(name=name))}
         for other_owner in others - {owner}:
             request.rights.require(operation.action, operation.resource, other_owner, ref)
@@ -81,8 +82,8 @@ def _find_version(view: View, table: Table[Any], request: AccessRequest) -> Owne
 def _find_sharing_stack(request: AccessRequest, table: Table[Any], name: str) -> str:
     """Return a stack of the user whose scope lists an object, which lets the user inspect it."""
     rights, operation = request.rights, request.operation
-    if rights is None or operation.action != "inspect":
+    if rights is UNRESTRICTED or operation.action != "inspect":
         return ""
-    stacks = sorted(rights.get_stacks("inspect", operation.resource) or ())
+    stacks = sorted(rights.list_granted_stacks("inspect", operation.resource))
     scopes = rights.scopes.by_stack
     return next((s for s in stacks if name in list_shared_names(scopes[s], table.kind)), "")

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from api.access.redactor import Redactor
+from api.access.unrestricted import Unrestricted
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.ports.confirmations import NodeConfirmations
@@ -34,6 +35,8 @@ class ClusterEnv:
 
     node_id: str
     store: Store
+    rights: Rights | Unrestricted
+    redactor: Redactor
     members: RaftMembers
     issuer: Issuer
     external_issuer: ExternalIssuer
@@ -46,5 +49,3 @@ class ClusterEnv:
     stats: Callable[[], StatsStore | None] = lambda: None
     vault: Callable[[], FieldSource | None] = lambda: None
     scaling_evaluations: Callable[[], Mapping[str, Evaluation] | None] = lambda: None
-    rights: Rights | None = None
-    redactor: Redactor = field(default_factory=Redactor)

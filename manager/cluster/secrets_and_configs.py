@@ -14,6 +14,7 @@ from typing import Any, Generic, TypeAlias
 from msgspec.structs import replace
 
 from api.access.operation import Resource
+from api.access.unrestricted import UNRESTRICTED
 from api.cluster_errors import OnlyLabelsChange, UsedByServices
 from api.filters import Filters
 from api.ids import new_object_id
@@ -79,7 +80,7 @@ async def create_object(
     created = kind.factory(new_object_id(), spec)
 
     def change(tx: Transaction) -> None:
-        if env.rights is None:
+        if env.rights is UNRESTRICTED:
             check_older_versions(tx, spec)
         check_gateway_tls_use(tx, create_first_version(tx, kind.table, created, author))
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from api.access.unrestricted import UNRESTRICTED
 from api.types.overview import Overview
 from manager.access.core.state import get_access_policy
 from manager.autoscale.status import list_autoscalers
@@ -40,7 +41,7 @@ async def inspect_cluster(
         },
         autoscalers=list_autoscalers(env),
         gateway_reports=None if monitor is None else dict(monitor.reports.latest),
-        audit_problems=audit_problems if env.rights is None else (),
+        audit_problems=audit_problems if env.rights is UNRESTRICTED else (),
         registry_mirrors=await list_mirrors(env),
         provider_failures={p.Name: env.id_tokens.get_failure(p) for p in providers},
     )

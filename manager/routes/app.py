@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.access.control import ALLOW_ALL, AccessControl
+from api.access.control import AccessControl
 from api.access.failures import FailureLimiter
 from api.http.fastapi_app import FastApiApp
 from manager.core.objects.rollout import Rollout
@@ -24,7 +24,7 @@ class ManagerHttpApi(FastApiApp):
         leadership: Leadership,
         leader: LeaderClient,
         store: ReplicatedStore,
-        access: AccessControl = ALLOW_ALL,
+        access: AccessControl,
         load: LoadMonitor | None = None,
     ) -> None:
         super().__init__(access)

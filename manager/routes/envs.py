@@ -13,8 +13,9 @@ from api.access.identity import UserIdentity, identify
 from api.access.operation import Operation, Reach
 from api.access.principal import PrincipalKind
 from api.access.request import AccessRequest
+from api.access.unrestricted import UNRESTRICTED
 from api.http.enforcer import PolicyEnforcer
-from api.http.principals import get_access_request, get_annotations
+from api.http.principals import get_access_request, get_annotations, get_operation, get_rights
 from api.http.query import Arguments, parse_pairs
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
@@ -43,7 +44,7 @@ async def _get_cluster_env(request: Request) -> ClusterEnv:
         env = replace(env, store=AuditedStore(env.store, annotations))
     checked = get_access_request(request.scope)
     if checked is None:
-        return env
+        return restrict(env, request)
     if _concerns_stacks(checked.operation):
         return restrict(env, request)
     return _guard_against_lockout(env, request, checked)
@@ -56,7 +57,7 @@ def _guard_against_lockout(env: ClusterEnv, request: Request, checked: AccessReq
         return env
     enforcer: PolicyEnforcer = request.app.state.enforcer
     if (
-        checked.rights is not None
+        checked.rights is not UNRESTRICTED
         or enforcer.is_exempt(principal)
         or principal.role  # a limited socket has its role from the service's label
         or Arguments(parse_pairs(checked.query)).strict_boolean("force")
@@ -76,12 +77,11 @@ def _guard_against_lockout(env: ClusterEnv, request: Request, checked: AccessReq
 
 def restrict(env: ClusterEnv, request: Request) -> ClusterEnv:
     """Return the environment that limits a request to its user's rights."""
-    checked = get_access_request(request.scope)
-    if checked is None or checked.rights is None:
+    if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
     from manager.access.store import restrict_env  # noqa: PLC0415 - off in most clusters
 
-    return restrict_env(env, checked.rights, checked.operation)
+    return restrict_env(env, rights, get_operation(request.scope))
 
 
 def _concerns_stacks(operation: Operation) -> bool:

@@ -7,6 +7,7 @@ from typing import Final
 from fastapi import APIRouter, Request
 from starlette.responses import Response
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import PermissionDenied
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
@@ -42,7 +43,8 @@ async def metrics(request: Request, env: Manager, cluster: Cluster) -> Response:
     # The health port has no login, so it shows everything. Other listeners filter.
     if HEALTH_PORT_KEY not in request.scope["state"]:
         cluster = restrict(cluster, request)
-    if (rights := cluster.rights) is not None and not rights.allows_anywhere("inspect", "system"):
+    rights = cluster.rights
+    if rights is not UNRESTRICTED and not rights.allows_anywhere("inspect", "system"):
         raise PermissionDenied(f"{rights.user or 'the client'} lacks the right 'inspect system'")
     body = await render_metrics(env, cluster.store.view(), cluster.rollout_monitor())
     if (stats := await find_stats(cluster, env)) is not None:

@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, Annotated
 
 from fastapi import APIRouter, Request
 
+from api.access.unrestricted import UNRESTRICTED
 from api.http.authentication import limit_failures
 from api.http.bodies import EmptyResponse, JsonResponse
 from api.http.openapi import describe
-from api.http.principals import annotate, get_access_request, get_principal
+from api.http.principals import annotate, get_access_request, get_principal, get_rights
 from api.types.logins import (
     AccessChangeResponse,
     CredentialStatus,
@@ -165,6 +166,7 @@ def _get_caller(request: Request) -> Caller:
     from manager.access.logins.core.tokens import Caller
 
     checked = get_access_request(request.scope)
+    is_admin = get_rights(request.scope) is UNRESTRICTED
     if checked is None:
-        return Caller("", is_admin=True)
-    return Caller(checked.user, checked.rights is None, checked.principal.credential_id)
+        return Caller("", is_admin)
+    return Caller(checked.user, is_admin, checked.principal.credential_id)

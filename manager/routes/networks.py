@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from starlette.responses import Response
 
 from api.access.request import OwnedObject
+from api.access.unrestricted import UNRESTRICTED
 from api.http.bodies import EmptyResponse, JsonResponse
 from api.http.lists import describe_list, parse_page, respond_with_page
 from api.http.principals import get_access_request
@@ -65,7 +66,7 @@ def _authorize(request: Request, ref: str) -> str:
     The table cannot ask for this check: these rows also pass daemons, which know no owners.
     """
     checked = get_access_request(request.scope)
-    if checked is None or checked.rights is None:
+    if checked is None or checked.rights is UNRESTRICTED:
         return ref
     owned: OwnedObject = request.app.state.enforcer.source.find_owner(checked)
     checked.rights.require(checked.operation.action, "network", owned.stack, ref)

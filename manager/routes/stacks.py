@@ -6,6 +6,7 @@ from typing import Annotated
 
 from fastapi import APIRouter, Request
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
@@ -55,7 +56,7 @@ async def get_stack_revisions(name: str, env: Cluster) -> JsonResponse:
 @router.get("/stacks/{name}/diff", openapi_extra=describe(RevisionDiff, query=DIFF_QUERY))
 async def get_stack_diff(name: str, env: Cluster, query: Query, request: Request) -> JsonResponse:
     """Compare the services of two revisions of a stack."""
-    if (rights := get_rights(request.scope)) is not None:
+    if (rights := get_rights(request.scope)) is not UNRESTRICTED:
         rights.require("inspect", "service", name)
     old, new = query.integer("from"), query.integer("to")
     return JsonResponse(compare_stack_revisions(env, name, old, new))

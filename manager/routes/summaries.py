@@ -7,6 +7,7 @@ from typing import Any, TypeVar
 
 from fastapi import APIRouter, Request
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from api.http.bodies import JsonResponse
 from api.http.openapi import describe
@@ -53,7 +54,7 @@ def _describe_list(page: Any, searched: str, **filters: tuple[Any, str]) -> dict
 @router.get("/cluster/summary", openapi_extra=describe(ClusterSummary))
 async def get_cluster_summary(env: Cluster, manager: Manager, cache: Indexes) -> JsonResponse:
     """Show the totals of nodes, tasks and resources. Works without a leader."""
-    if env.rights is None:
+    if env.rights is UNRESTRICTED:
         secrets = env.store.view().secrets.scan()
     else:
         from manager.summaries import rights  # noqa: PLC0415 - off in most clusters
@@ -139,7 +140,7 @@ async def list_secret_summaries(request: Request, env: Cluster, query: Query) ->
 
 def _authorize(request: Request, env: ClusterEnv, operation_name: str, ref: str) -> None:
     checked = get_access_request(request.scope)
-    if ref and checked is not None and checked.rights is not None:
+    if ref and checked is not None and checked.rights is not UNRESTRICTED:
         from manager.summaries import rights  # noqa: PLC0415 - off in most clusters
 
         rights.authorize_as(env, checked, operation_name, ref)

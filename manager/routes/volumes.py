@@ -9,6 +9,7 @@ from typing import Final
 from fastapi import APIRouter, Request
 
 from api.access.rights import AdminRequired
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import NoSuchVolume, Unavailable
 from api.http.bodies import EmptyResponse, JsonResponse, build_json_decoder, read_body
 from api.label_log import check_and_log_labels
@@ -83,7 +84,7 @@ async def delete_volume(name: str, env: Cluster, query: Query) -> EmptyResponse:
 
 
 async def _has_visible_volumes(env: ClusterEnv, manager: ManagerEnv) -> bool:
-    if env.rights is not None:
+    if env.rights is not UNRESTRICTED:
         return False
     # Commands for local volumes also arrive here, and must work without a leader.
     with suppress(TimeoutError, Unavailable):
@@ -93,5 +94,5 @@ async def _has_visible_volumes(env: ClusterEnv, manager: ManagerEnv) -> bool:
 
 
 def _require_administrator(env: ClusterEnv) -> None:
-    if env.rights is not None:
+    if env.rights is not UNRESTRICTED:
         raise AdminRequired(env.rights.user, "a change of a cluster volume")

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from api.access.unrestricted import UNRESTRICTED
 from api.cluster_errors import InvalidSpec
 from api.types.objects import Driver
 from api.types.secrets import SecretSpec
@@ -46,7 +47,7 @@ def move_options_to_labels(spec: SecretSpec) -> SecretSpec:
 
 def _predict_owner(env: ClusterEnv, spec: SecretSpec, current: Secret | None) -> str:
     """Return the field `owner` that the secret will have, since Vault is read with its identity."""
-    if env.rights is None:
+    if env.rights is UNRESTRICTED:
         return "" if current is None else current.owner
     if current is not None:
         env.rights.require("update", "secret", get_owner(current), spec.Name)

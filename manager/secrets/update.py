@@ -7,6 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from api.access.principal import Principal
+from api.access.unrestricted import UNRESTRICTED
 from api.cluster_errors import InvalidSpec, OnlyLabelsChange, StaleVersion
 from api.ids import new_object_id
 from api.types.contents import Cause
@@ -43,7 +44,7 @@ async def update_secret_or_config(
         # The client sends only the name and the labels.
         spec = replace(spec, Driver=stored.spec.Driver, Templating=stored.spec.Templating)
     check_changed_labels(spec, stored.spec.Labels)
-    if env.rights is None:
+    if env.rights is UNRESTRICTED:
         check_relabelling(view, stored, spec)
     if isinstance(spec, SecretSpec) and (spec.Driver or stored.spec.Driver):
         await _update_with_driver(env, stored, version, spec, principal.author)

@@ -11,6 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from api.access.principal import Principal
+from api.access.unrestricted import UNRESTRICTED
 from api.cluster_errors import InvalidSpec
 from api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SkepError, Unavailable
 from api.types.secrets import SecretSpec
@@ -72,7 +73,7 @@ async def plan_stack(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
     """Return the changes and faults of a deploy, and change nothing. Errors: InvalidArgument."""
     request = await _prepare_request(env, request)
     plan = await _plan(env, request, await check_request_images(env, request))
-    if env.rights is None:
+    if env.rights is UNRESTRICTED:
         return plan
     from manager.access.core.redaction import hide_service_names  # noqa: PLC0415 - mostly off
 
@@ -85,7 +86,7 @@ async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> Stac
     stack = request.Spec
     check_stack_spec(stack)
     check_deadline(request.Deadline)
-    if env.rights is not None:
+    if env.rights is not UNRESTRICTED:
         from manager.access.admission import trials  # noqa: PLC0415 - off in most clusters
 
         trials.try_stack_contents(env.store.view(), env.rights, stack)

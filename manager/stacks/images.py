@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from api.access.unrestricted import UNRESTRICTED
 from api.types.services import ServiceSpec
 from api.types.stacks import StackDeployRequest
 from manager.cluster.env import ClusterEnv
@@ -77,11 +78,12 @@ def _to_change(env: ClusterEnv, saved: SavedService) -> ImageChange:
     service = env.store.view().services.find(name=saved.spec.Name)
     # Admission does not see a service that has a fault, but its image is verified all the same.
     if service is None or (
-        env.rights and not env.rights.allows("update", "service", get_owner(service))
+        env.rights is not UNRESTRICTED
+        and not env.rights.allows("update", "service", get_owner(service))
     ):
         return ImageChange(saved.spec, saved.registry_auth)
     is_moved = get_registry(saved.spec.TaskTemplate) != get_registry(service.spec.TaskTemplate)
-    stored_auth = "" if is_moved and env.rights else service.registry_auth
+    stored_auth = "" if is_moved and env.rights is not UNRESTRICTED else service.registry_auth
     return ImageChange(saved.spec, saved.registry_auth or stored_auth, service)
 
 

@@ -16,7 +16,7 @@ import msgspec
 from fastapi import APIRouter, Request, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from api.access.control import AccessControl
+from api.access.control import ALLOW_ALL, AccessControl
 from api.access.operation import Server
 from api.access.redactor import Redactor
 from api.access.route_index import get_prefix
@@ -66,7 +66,7 @@ class HealthOnlyApp:
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
-        self._not_found = Api()
+        self._not_found = Api(ALLOW_ALL)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""

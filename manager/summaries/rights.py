@@ -11,6 +11,7 @@ from api.access.operation import Reach
 from api.access.request import AccessRequest
 from api.access.rights import MissingRight
 from api.access.table import OPERATIONS
+from api.access.unrestricted import UNRESTRICTED
 from manager.access.store import restrict_env
 from manager.access.targets import find_owner
 from manager.cluster.env import ClusterEnv
@@ -25,7 +26,7 @@ def authorize_as(env: ClusterEnv, request: AccessRequest, operation_name: str, r
     Errors:  MissingRight, a NotFound subclass, AmbiguousRef.
     """
     operation, rights = _OPERATIONS[operation_name], request.rights
-    assert rights is not None
+    assert rights is not UNRESTRICTED
     verb, kind = operation.action, operation.resource
     if not rights.allows_anywhere(verb, kind):
         raise MissingRight(rights.user, verb, kind, "in any scope")
@@ -37,5 +38,5 @@ def authorize_as(env: ClusterEnv, request: AccessRequest, operation_name: str, r
 
 def list_allowed_secrets(env: ClusterEnv) -> Iterable[Secret]:
     """Return the secrets that a restricted user may list."""
-    assert env.rights is not None
+    assert env.rights is not UNRESTRICTED
     return restrict_env(env, env.rights, _OPERATIONS["SecretList"]).store.view().secrets.scan()

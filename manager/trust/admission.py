@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument, SkepError
 from api.references import Reference
 from api.types.services import ServiceSpec
@@ -108,7 +109,7 @@ class ImageAdmission(Struct, frozen=True):
 
 async def admit_image(env: ClusterEnv, change: ImageChange) -> ImageAdmission:
     """Check the image of one service. Errors: UntrustedImage, PermissionDenied."""
-    if env.rights is not None and _has_new_image(change) and get_policy(env.store.view()):
+    if env.rights is not UNRESTRICTED and _has_new_image(change) and get_policy(env.store.view()):
         from manager.access.admission import trials  # noqa: PLC0415 - off in most clusters
 
         await trials.try_service(env, change.spec, change.auth, change.service)
@@ -151,7 +152,7 @@ async def check_images(
 ) -> list[ImageAdmission]:
     """Return the decision for each image. Equal images with equal credentials are verified once."""
     verifier = await env.open_image_verifier()
-    for change in changes if env.rights is not None else ():
+    for change in changes if env.rights is not UNRESTRICTED else ():
         reference = parse_image(change.spec)
         if reference is not None and find_signing_rule(policy, change.spec, verifier.mirrors):
             await check_user_registry(env, reference)
@@ -184,7 +185,7 @@ async def check_images(
 
 async def check_user_registry(env: ClusterEnv, image: Reference) -> None:
     """Refuse a registry that the user may not make the leader ask. Errors: PermissionDenied."""
-    if (rights := env.rights) is not None:
+    if (rights := env.rights) is not UNRESTRICTED:
         from registry.access import check_registry  # noqa: PLC0415 - off in most clusters
 
         names = rights.scopes.by_name if rights.cluster.rights else rights.by_scope

@@ -12,7 +12,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from api.access.control import ALLOW_ALL, AccessControl
+from api.access.control import AccessControl
 from api.access.operation import Operation, Transfer
 from api.access.redactor import Redactor
 from api.access.table import find_operation
@@ -45,7 +45,7 @@ class TunnelForwarder:
         app: ASGIApp,
         tunnels: Tunnels,
         get_view: Callable[[], View],
-        access: AccessControl = ALLOW_ALL,
+        access: AccessControl,
     ) -> None:
         self._app = app
         self._checked_app = AccessMiddleware(self._forward, access)

@@ -9,6 +9,7 @@ from typing import Annotated
 import msgspec
 from starlette.requests import Request
 
+from api.access.control import ALLOW_ALL
 from api.errors import NoSuchContainer, NotModified
 from api.http.app import Api
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
@@ -39,7 +40,7 @@ class Sample:
     """The application, with events and counters that its routes set."""
 
     def __init__(self) -> None:
-        self.app = Api()
+        self.app = Api(ALLOW_ALL)
         self._router = Router()
         self.closed = asyncio.Event()
         self.disconnected = asyncio.Event()

@@ -20,6 +20,7 @@ from urllib.parse import urlencode
 import pytest
 from msgspec.structs import replace
 
+from api.access.control import ALLOW_ALL
 from api.errors import InvalidArgument, NotFound
 from api.http.app import Api
 from engine.builder.buildkit.lazy_server import TraceEncoder
@@ -170,7 +171,7 @@ async def client(
     """Return a client of the build routes."""
     for operation in ("build", "export", "release_result"):
         monkeypatch.setattr(classic_build, operation, getattr(builder, operation))
-    app = Api()
+    app = Api(ALLOW_ALL)
     app.state.build_server = FakeSessions(tmp_path)
     app.state.build_env = SimpleNamespace(
         access=None,

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from api.access.control import ALLOW_ALL
 from api.errors import InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
 from api.http.app import Api
 from engine.builder.buildkit.http2.call import Call
@@ -50,7 +51,7 @@ async def harness(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[ProtocolHarness]:
     """Serve the routes with a fake builder."""
-    builder, app = FakeBuilder(tmp_path), Api()
+    builder, app = FakeBuilder(tmp_path), Api(ALLOW_ALL)
     app.state.build_server = builder.create_server(monkeypatch)
     app.include_router(buildkit.router)
     context = tmp_path / "context"

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from api.access.request import AccessRequest
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import NotFound
 from api.http.app import Api
 from engine.builder.buildkit import sessions
@@ -38,7 +39,7 @@ class SharedDaemon(FakeAuditLog):
         self.user = ""
 
     def authorize(self, request: AccessRequest) -> None:
-        request.user = self.user
+        request.user, request.granted = self.user, UNRESTRICTED
 
     async def open_session(self, user: str) -> None:
         """Open the session `s`, whose context is a Dockerfile with the user's name."""

@@ -11,6 +11,7 @@ import pytest
 from fastapi import Request
 from starlette.responses import Response
 
+from api.access.control import ALLOW_ALL
 from api.http.app import Api
 from api.http.bodies import BufferedResponse, JsonResponse, read_body
 from api.http.framing import HEAD_LIMIT_BYTES
@@ -30,7 +31,7 @@ def unsent_bytes() -> list[int]:
 
 @pytest.fixture
 async def client(tmp_path: Path, unsent_bytes: list[int]) -> AsyncIterator[Client]:
-    app = Api()
+    app = Api(ALLOW_ALL)
     router = Router()
 
     @router.get("/large")

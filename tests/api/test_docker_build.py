@@ -15,6 +15,7 @@ import pytest
 from fastapi import Request
 from starlette.responses import Response
 
+from api.access.control import ALLOW_ALL
 from api.http.app import Api
 from api.http.bodies import BufferedResponse
 from api.http.routing import Router
@@ -72,7 +73,7 @@ async def harness(
     request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[DockerBuildHarness]:
     """Serve the routes, once for each version of the client."""
-    builder, app = FakeBuilder(tmp_path / "folders"), Api()
+    builder, app = FakeBuilder(tmp_path / "folders"), Api(ALLOW_ALL)
     app.state.build_server = builder.create_server(monkeypatch)
     app.include_router(buildkit.router)
     app.include_router(router)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from api.access.control import ALLOW_ALL
 from api.frames import Stream
 from api.http.app import Api
 from api.types.containers import ContainerConfig
@@ -36,7 +37,7 @@ async def harness(tmp_path: Path) -> AsyncIterator[ContainerHarness]:
 @pytest.fixture
 async def client(harness: ContainerHarness, tmp_path: Path) -> AsyncIterator[Client]:
     """Yield a client of a server that has only these routes."""
-    app = Api()
+    app = Api(ALLOW_ALL)
     app.include_router(io_router)
     app.include_router(exec_router)
     app.state.containers_env = harness.env

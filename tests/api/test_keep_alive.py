@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from starlette.responses import Response
 
+from api.access.control import ALLOW_ALL
 from api.http.app import Api
 from api.http.bodies import EmptyResponse
 from api.http.listeners import ListenerAccess, UnixAddress, listen
@@ -24,7 +25,7 @@ class Routes:
     def __init__(self) -> None:
         self.tasks: list[asyncio.Task[object]] = []
         self.released = asyncio.Event()
-        self.app = Api()
+        self.app = Api(ALLOW_ALL)
         router = Router()
 
         @router.get("/quick")

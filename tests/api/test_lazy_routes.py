@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent import swarm_wiring
+from api.access.control import ALLOW_ALL
 from api.access.route_index import RouteIndex
 from api.http.app import Api
 from api.http.fastapi_app import FastApiApp
@@ -67,7 +68,7 @@ def test_first_request_reaches_each_lazy_route(eager, lazy, packages, app_class)
 
 
 async def test_concurrent_first_requests_load_only_their_module(tmp_path: Path) -> None:
-    app = Api()
+    app = Api(ALLOW_ALL)
     app.state.plugins = (await start_plugin_host(tmp_path)).catalog
     app.include_lazily(DAEMON_ROUTES)
 
@@ -84,7 +85,7 @@ async def test_request_after_an_upgrade_asks_for_a_restart(tmp_path: Path, monke
     monkeypatch.setattr(lazy_imports, "_INSTALLATION", (0, 0))
     with lazy_imports.lazy_imports():
         from sample_package import routes  # noqa: PLC0415
-    app = Api()
+    app = Api(ALLOW_ALL)
     app.include_lazily({routes: ("/sample",)})
 
     async with serve(app, tmp_path / "api.sock") as client:

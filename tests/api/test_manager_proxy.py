@@ -17,6 +17,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from agent.adapters.manager_http import ManagerHttp
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
+from api.access.control import ALLOW_ALL
 from api.errors import Conflict
 from api.http.app import Api
 from api.http.bodies import StreamResponse
@@ -35,7 +36,7 @@ DIGEST = "sha256:" + "1" * 64
 class FakeManager:
     """A manager that echoes its requests."""
 
-    app: Api = field(default_factory=Api)
+    app: Api = field(default_factory=lambda: Api(ALLOW_ALL))
     closed: asyncio.Event = field(default_factory=asyncio.Event)
     status: SwarmStatus = SERVING
 
@@ -111,7 +112,7 @@ async def manager() -> FakeManager:
 async def proxy(manager: FakeManager, tmp_path: Path) -> AsyncIterator[Client]:
     """Yield a client of a daemon that proxies to the served manager."""
     http = ManagerHttp(tmp_path / "manager.sock")
-    app = Api()
+    app = Api(ALLOW_ALL)
     env = ManagerProxyEnv(lambda: manager.status, wait_for_status, http, find_digest)
     app.add_forwarder(lambda inner: ManagerProxy(inner, env))
     async with (
@@ -167,7 +168,7 @@ async def test_image_is_pinned_for_clients_before_api_1_30(
 
 async def test_unauthorized_request_asks_no_registry(manager: FakeManager, tmp_path: Path) -> None:
     """Under a policy, only the manager knows whether the client may create the service."""
-    http, app = ManagerHttp(tmp_path / "manager.sock"), Api()
+    http, app = ManagerHttp(tmp_path / "manager.sock"), Api(ALLOW_ALL)
     env = ManagerProxyEnv(lambda: manager.status, wait_for_status, http, find_digest, lambda: True)
 
     def as_user(inner: ASGIApp) -> ASGIApp:
@@ -279,7 +280,7 @@ async def test_node_without_serving_manager_returns_503_with_reason(
 
 
 async def test_unreachable_manager_is_reported_as_being_prepared(tmp_path: Path) -> None:
-    app = Api()
+    app = Api(ALLOW_ALL)
     env = ManagerProxyEnv(
         lambda: SERVING, wait_for_status, ManagerHttp(tmp_path / "no.sock"), find_digest
     )
@@ -300,7 +301,7 @@ async def test_manager_disconnect_during_request_reports_unknown_outcome(
         await reader.readuntil(b"\r\n\r\n")
         writer.close()
 
-    app = Api()
+    app = Api(ALLOW_ALL)
     env = ManagerProxyEnv(
         lambda: SERVING, wait_for_status, ManagerHttp(tmp_path / "manager.sock"), find_digest
     )

@@ -12,6 +12,7 @@ import pytest
 
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_shortcut import ManagerShortcut
+from api.access.control import ALLOW_ALL
 from api.http.app import Api, build_default_headers
 from api.http.listeners import ListenerAccess, UnixAddress, listen
 from api.http.principals import with_principal
@@ -95,7 +96,7 @@ async def harness(tmp_path: Path) -> AsyncIterator[ShortcutHarness]:
     http = ManagerHttp(tmp_path / "manager.sock")
     listeners = listen([UnixAddress(tmp_path / "api.sock")], ListenerAccess())
     shortcut = ManagerShortcut(http, lambda: True)
-    server = ApiServer(Api(), listeners, build_default_headers("0"), shortcut)
+    server = ApiServer(Api(ALLOW_ALL), listeners, build_default_headers("0"), shortcut)
     async with await asyncio.start_unix_server(manager.serve, tmp_path / "manager.sock"):
         for exchange in [await http.connect() for _ in range(4)]:
             http.release(exchange)

@@ -10,6 +10,7 @@ import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator, validate
 
 from agent.routes import openapi
+from api.access.control import ALLOW_ALL
 from api.access.operation import Operation, Server
 from api.access.table import OPERATIONS, SKEP_OPERATIONS
 from api.http.app import Api
@@ -23,7 +24,7 @@ DOCUMENTED += [row for row in OPERATIONS if row.name in PAGED_LISTS]
 
 
 async def fetch_daemon_document(path: Path) -> Any:
-    app = Api()
+    app = Api(ALLOW_ALL)
     for router in find_routers("agent", "engine"):
         app.include_router(router)
     async with serve(app, path / "api.sock") as client:
@@ -81,7 +82,7 @@ async def test_failed_build_is_reported_and_tried_again(
     empty = '{"paths": {}, "components": {"schemas": {}}}'
     commands = [["false"], ["echo", empty]]
     monkeypatch.setattr(openapi, "build_command", lambda _: commands.pop(0))
-    app = Api()
+    app = Api(ALLOW_ALL)
     app.include_router(openapi.router)
 
     async with serve(app, tmp_path / "api.sock") as client:

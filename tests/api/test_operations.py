@@ -55,7 +55,9 @@ def find_routers(*packages: str) -> list[AnyRouter]:
 
 def get_routes(process: str) -> list[tuple[str, str]]:
     if process == "standalone":
-        routes = list_routes(DockerApiApp(Api(), lambda: False, ALLOW_ALL)._local_api.routes)
+        routes = list_routes(
+            DockerApiApp(Api(ALLOW_ALL), lambda: False, ALLOW_ALL)._local_api.routes
+        )
         return [route for route in routes if route[1] != "/{rest:path}"]  # it only responds 501
     packages = ("agent", "engine") if process == "daemon" else ("manager",)
     routers = find_routers("api", *packages)

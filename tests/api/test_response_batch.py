@@ -12,6 +12,7 @@ from starlette.responses import Response
 
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_shortcut import ManagerShortcut
+from api.access.control import ALLOW_ALL
 from api.http.app import Api
 from api.http.bodies import JsonResponse
 from api.http.listeners import ListenerAccess, UnixAddress, listen
@@ -29,7 +30,7 @@ class Daemon:
         self.client = Client(directory / "api.sock")
         self.barrier = asyncio.Barrier(CLIENT_COUNT)
         self.has_responded = asyncio.Event()
-        app, router = Api(), Router()
+        app, router = Api(ALLOW_ALL), Router()
 
         @router.get("/echo/{text}")
         async def echo(text: str) -> Response:

@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from api.access.control import ALLOW_ALL
 from api.http.app import Api
 from engine.events.bus import EventBus
 from engine.routes import system
@@ -37,7 +38,7 @@ def env() -> SystemEnv:
 @pytest.fixture
 async def client(env: SystemEnv, tmp_path: Path) -> AsyncIterator[Client]:
     """Return a client of the system routes."""
-    app = Api()
+    app = Api(ALLOW_ALL)
     app.state.system_env = env
     app.include_router(system.router)
     async with serve(app, tmp_path / "api.sock") as connected:

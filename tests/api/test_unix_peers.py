@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 from fastapi import Request
 
+from api.access.control import ALLOW_ALL
 from api.http.app import Api
 from api.http.bodies import JsonResponse
 from api.http.hijack import get_connection
@@ -31,7 +32,7 @@ UNKNOWN_ID = 54321
 
 @pytest.fixture
 async def client() -> AsyncIterator[Client]:
-    app = Api()
+    app = Api(ALLOW_ALL)
     router = Router()
 
     @router.get("/version")
@@ -93,7 +94,7 @@ async def test_slow_user_database_delays_no_other_client(client: Client, monkeyp
 
 async def test_peer_is_known_after_it_has_disconnected(tmp_path: Path) -> None:
     """A request can outlast its connection in the queue of an overloaded manager."""
-    app, router = Api(), Router()
+    app, router = Api(ALLOW_ALL), Router()
     uid: asyncio.Future[object] = asyncio.get_running_loop().create_future()
 
     @router.get("/version")

@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 import pytest
 
+from api.access.control import ALLOW_ALL
 from api.http.app import Api
 from engine.events.bus import EventBus
 from engine.routes import volumes
@@ -33,7 +34,7 @@ def env() -> VolumesEnv:
 @pytest.fixture
 async def client(env: VolumesEnv, tmp_path: Path) -> AsyncIterator[Client]:
     """Return a client of the volume routes."""
-    app = Api()
+    app = Api(ALLOW_ALL)
     app.state.volumes_env = env
     app.include_router(volumes.router)
     async with serve(app, tmp_path / "api.sock") as connected:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from wsproto.frame_protocol import Opcode
 
+from api.access.control import ALLOW_ALL
 from api.http.app import Api
 from api.types.containers import ContainerConfig
 from engine.routes.containers_io import router
@@ -33,7 +34,7 @@ async def harness(tmp_path: Path) -> ContainerHarness:
 @pytest.fixture
 async def client(harness: ContainerHarness, tmp_path: Path) -> AsyncIterator[Client]:
     """Yield a client of a server that has only these routes."""
-    app = Api()
+    app = Api(ALLOW_ALL)
     app.include_router(router)
     app.state.containers_env = harness.env
     async with serve(app, tmp_path / "api.sock") as client:

@@ -13,6 +13,7 @@ from api.access.grants import GrantIndex
 from api.access.principal import Principal, PrincipalKind
 from api.access.request import AccessRequest, AccessResult
 from api.access.rights import Rights
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import PermissionDenied
 from api.types.access import AccessPolicy
 from process.notifier import Notifier
@@ -52,6 +53,7 @@ class FakeAuditLog:
         self.authorized.append(request)
         if request.operation.name in self.refused:
             raise PermissionDenied(f"{request.principal.name} may not {request.operation.name}")
+        request.granted = UNRESTRICTED
 
     def is_on(self, principal: Principal, path: str) -> bool:
         return True

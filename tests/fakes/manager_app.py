@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 
+from api.access.control import ALLOW_ALL
 from manager.ports.leadership import ApiRequest
 from manager.routes import (
     nodes,
@@ -31,7 +32,7 @@ class ManagerApp:
     """Sends requests to the routes of a manager that is the leader."""
 
     def __init__(self, cluster: SmallCluster) -> None:
-        self.app = ManagerHttpApi(FakeLeadership(), FakeLeader(), cluster.store)
+        self.app = ManagerHttpApi(FakeLeadership(), FakeLeader(), cluster.store, ALLOW_ALL)
         self.app.state.cluster_env = cluster.env
         for routes in (
             secrets_and_configs,

@@ -9,6 +9,8 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from api.access.redactor import Redactor
+from api.access.unrestricted import UNRESTRICTED
 from api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeState, NodeStatus
 from api.types.swarm import SwarmInitRequest
 from manager.adapters.external_issuer import CfsslIssuer
@@ -71,6 +73,8 @@ class SmallCluster:
         self.env = ClusterEnv(
             node_id="m1",
             store=self.store,
+            rights=UNRESTRICTED,
+            redactor=Redactor(UNRESTRICTED),
             members=self.members,
             issuer=self.issuer,
             external_issuer=CfsslIssuer(lambda: None),

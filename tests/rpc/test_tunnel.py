@@ -19,6 +19,7 @@ from agent.ports.dispatcher import DialOrder
 from agent.tunnel.dialer import TunnelDialer
 from agent.tunnel.rpc import serve_tunnel
 from agent.tunnel.server import TunnelServer
+from api.access.control import ALLOW_ALL
 from api.errors import Conflict, Forbidden
 from api.http.app import Api
 from api.http.bodies import JsonResponse, StreamResponse
@@ -116,9 +117,9 @@ class Harness:
 
     async def serve_api(self, name: str) -> Client:
         """Serve a forwarder that remembers nothing yet, like that of another manager."""
-        app = Api()
+        app = Api(ALLOW_ALL)
         app.add_forwarder(
-            lambda inner: TunnelForwarder(inner, self.tunnels, self.cluster.store.view)
+            lambda inner: TunnelForwarder(inner, self.tunnels, self.cluster.store.view, ALLOW_ALL)
         )
         return await self.stack.enter_async_context(serve(app, self.directory / name))
 
@@ -135,7 +136,7 @@ class Harness:
         self, *, can_dial: bool = True, certificate_of: str = "w1"
     ) -> TunnelDialer:
         """Let w1 listen for orders, and dial with a node's certificate."""
-        app = Api()
+        app = Api(ALLOW_ALL)
         app.include_router(engine)
         credentials = self.credentials(certificate_of)
         dialer = TunnelDialer(partial(serve_tunnel, TunnelServer(app), credentials=credentials))

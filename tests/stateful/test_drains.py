@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from api.access.redactor import Redactor
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.containers import Mount
@@ -327,7 +328,11 @@ def test_blocked_update_says_so_until_it_stops_first(
     cluster.wait(0.1)
     message = cluster.service().update_status.Message
     (error,) = filter(
-        None, (to_api(task, cluster.view, Redactor()).Status.Err for task in cluster.view.tasks)
+        None,
+        (
+            to_api(task, cluster.view, Redactor(UNRESTRICTED)).Status.Err
+            for task in cluster.view.tasks
+        ),
     )
     cluster.update(replace(cluster.service().spec, UpdateConfig=UpdateConfig(Parallelism=1)))
     cluster.wait(15)

@@ -19,6 +19,7 @@ from api.access.request import (
     ObjectChange,
     OwnedObject,
 )
+from api.access.unrestricted import UNRESTRICTED
 from api.audit.core.change import CHANGE_KEYS, summarize_changes
 from api.audit.core.details import find_labelled_stack, find_requested_name, list_details
 from api.audit.core.outcome import Outcome
@@ -119,9 +120,15 @@ def _find_stack(request: AccessRequest, known: AuditAnnotations, name: str) -> s
         return request.target
     stack = "" if request.target else find_labelled_stack(known.exchange)
     is_create = operation.action == "create" and operation.resource in _OWNED_KINDS
-    if is_create and request.rights is not None and operation.reach is not Reach.ADMIN:
+    rights = request.granted
+    if (
+        is_create
+        and rights is not None
+        and rights is not UNRESTRICTED
+        and operation.reach is not Reach.ADMIN
+    ):
         with suppress(PermissionDenied):
-            return choose_owner(request.rights, operation.resource, name, stack)
+            return choose_owner(rights, operation.resource, name, stack)
     return stack
 
 

@@ -6,6 +6,7 @@ from typing import Final
 
 from api.access.operation import Operation, Reach, Server, Transfer
 from api.access.request import AccessRequest, AccessResult
+from api.access.unrestricted import UNRESTRICTED
 
 _PLAIN_READS: Final = frozenset({"list", "inspect", "watch", "use"})
 _GRPC: Final = Server.BUILDKIT | Server.BUILD_CLIENT
@@ -22,7 +23,9 @@ def get_verb(request: AccessRequest) -> str:
     match request.operation.name:
         case "ServiceUpdate":
             return "update"
-        case "SwarmInspect" if request.rights is None:  # an administrator gets the join tokens
+        case "SwarmInspect" if (
+            request.granted is UNRESTRICTED
+        ):  # an administrator gets the join tokens
             return "reveal"
         case _:
             return request.operation.action

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from api.access.operation import Action
 from api.access.rights import MissingRight, Rights
+from api.access.unrestricted import UNRESTRICTED
 from engine.access.containers import ContainerGuard
 from engine.builder.access.limits import BuildAccess
 from engine.builder.env import BuildEnv
@@ -23,7 +24,7 @@ def restrict_builds(env: BuildEnv, rights: Rights, verb: Action) -> BuildEnv:
     scope_names = next((names for names in candidates if names != frozenset()), frozenset[str]())
     stacks = (
         [""]
-        if scope_names is None
+        if scope_names is UNRESTRICTED
         else [rights.scopes.by_name[name].stacks[0] for name in sorted(scope_names)]
     )
     if not stacks:

@@ -9,6 +9,7 @@ from functools import cached_property
 from api.access.repositories import lists_repository
 from api.access.rights import MissingEntitlement, Rights
 from api.access.scopes import ScopeIndex
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.errors import PermissionDenied
 from api.references import DEFAULT_DOMAIN, Reference
 from api.types.access import AccessScope, Entitlement
@@ -20,34 +21,36 @@ from registry.access import check_registry
 class ImageAccess:
     """The limits of one request or task.
 
-    rights:       None for a task.
-    scope_names:  the scopes in which the operation is allowed; None for all.
+    rights:       None for a task, which has no user's rights and entitlements.
+    scope_names:  the scopes in which the operation is allowed.
     home:         the namespace for new images and names that belong to no particular scope.
     """
 
     rights: Rights | None
     scopes: ScopeIndex
-    scope_names: frozenset[str] | None
+    scope_names: frozenset[str] | Unrestricted
     home: str
 
     @property
     def stack(self) -> str:
         """The owner of the operation's events: a stack of its scope, or "" if it has several."""
-        scopes = self._list_scopes() if len(self.scope_names or ()) == 1 else []
-        return scopes[0].stacks[0] if scopes else ""
+        scopes = [] if self.scope_names is UNRESTRICTED else self._list_scopes()
+        return scopes[0].stacks[0] if len(scopes) == 1 else ""
 
     def can_see(self, namespace: str) -> bool:
         """Return whether the images and names of a namespace are visible."""
         if namespace == self.home:
             return True
-        if self.scope_names is None:
+        if self.scope_names is UNRESTRICTED:
             return is_of_one_scope(namespace)
         return namespace in self._scope_namespaces
 
     def has_stack(self, stack: str) -> bool:
         """Return whether a stack is in one of the operation's scopes."""
         scope = self.scopes.by_stack.get(stack)
-        return self.scope_names is None or (scope is not None and scope.Name in self.scope_names)
+        return self.scope_names is UNRESTRICTED or (
+            scope is not None and scope.Name in self.scope_names
+        )
 
     def choose_namespace(self, reference: Reference) -> str:
         """Return the namespace of a new name: that of its repository's scope, if there is one."""
@@ -87,10 +90,12 @@ class ImageAccess:
 
     @cached_property
     def _scope_namespaces(self) -> frozenset[str]:
-        return frozenset(get_namespace([name]) for name in self.scope_names or ())
+        return frozenset(get_namespace([scope.Name]) for scope in self._list_scopes())
 
     def _list_scopes(self) -> list[AccessScope]:
-        names: Iterable[str] = self.scopes.by_name if self.scope_names is None else self.scope_names
+        names: Iterable[str] = (
+            self.scopes.by_name if self.scope_names is UNRESTRICTED else self.scope_names
+        )
         return [self.scopes.by_name[name] for name in sorted(names)]
 
     def _find_scope(self, reference: Reference) -> AccessScope | None:
@@ -102,5 +107,7 @@ class ImageAccess:
         return next((s for s in self._list_scopes() if lists_repository(s, reference)), None)
 
     def _is_entitled(self, rights: Rights, entitlement: Entitlement) -> bool:
-        stacks = [""] if self.scope_names is None else [s.stacks[0] for s in self._list_scopes()]
+        stacks = (
+            [""] if self.scope_names is UNRESTRICTED else [s.stacks[0] for s in self._list_scopes()]
+        )
         return any(rights.is_entitled(entitlement, stack) for stack in stacks)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from api.access.operation import Action, Resource
 from api.access.rights import Rights
 from api.access.scopes import ScopeIndex
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.errors import NoSuchImage, PermissionDenied
 from api.types.access import Entitlement
 from engine.core.images.namespaces import CLUSTER_NAMESPACE, get_namespace
@@ -15,18 +16,18 @@ from engine.images.access.store import ScopedImageStore
 from engine.images.env import ContainerImageRef, ImagesEnv
 
 
-def list_scopes(rights: Rights, verb: Action, kind: Resource) -> frozenset[str] | None:
-    """Return the names of the scopes in which a user has a right; None for the whole cluster."""
+def list_scopes(rights: Rights, verb: Action, kind: Resource) -> frozenset[str] | Unrestricted:
+    """Return the names of the scopes in which a user has a right."""
     if rights.allows(verb, kind, ""):
-        return None
+        return UNRESTRICTED
     return frozenset(
         name for name, permissions in rights.by_scope.items() if (verb, kind) in permissions.rights
     )
 
 
-def get_home(scope_names: frozenset[str] | None) -> str:
-    """Return the namespace of the users with exactly these scopes; None is the whole cluster."""
-    return CLUSTER_NAMESPACE if scope_names is None else get_namespace(scope_names)
+def get_home(scope_names: frozenset[str] | Unrestricted) -> str:
+    """Return the namespace of the users with exactly these scopes."""
+    return CLUSTER_NAMESPACE if scope_names is UNRESTRICTED else get_namespace(scope_names)
 
 
 def restrict_images(
@@ -39,15 +40,21 @@ def restrict_images(
 
 
 def restrict_to_scopes(
-    env: ImagesEnv, rights: Rights, scope_names: frozenset[str] | None, *, shows_shared: bool = True
+    env: ImagesEnv,
+    rights: Rights,
+    scope_names: frozenset[str] | Unrestricted,
+    *,
+    shows_shared: bool = True,
 ) -> ImagesEnv:
-    """Return the environment for a user's operation in some scopes; None is the whole cluster."""
+    """Return the environment for a user's operation in some scopes."""
     # The home must not depend on the verb, or a user could not list what the user has pulled.
     created_in = list_scopes(rights, "create", "image")
-    has_home = scope_names is None or (created_in is not None and created_in <= scope_names)
+    has_home = scope_names is UNRESTRICTED or (
+        created_in is not UNRESTRICTED and created_in <= scope_names
+    )
     home = get_home(created_in if has_home and created_in != frozenset() else scope_names)
     access = ImageAccess(rights=rights, scopes=rights.scopes, scope_names=scope_names, home=home)
-    if scope_names is None and rights.is_entitled(Entitlement.ALL_IMAGES, ""):
+    if scope_names is UNRESTRICTED and rights.is_entitled(Entitlement.ALL_IMAGES, ""):
         return replace(env, access=access)
     return _apply(env, access, shows_shared=shows_shared)
 
@@ -67,7 +74,7 @@ def restrict_to_task(env: ImagesEnv, scopes: ScopeIndex, stack: str) -> ImagesEn
     """Return the images of a stack's tasks; outside scopes, those of the whole cluster's users."""
     scope = scopes.by_stack.get(stack)
     scope_names = frozenset([scope.Name] if scope else [])
-    home = get_home(scope_names or None)
+    home = get_home(scope_names or UNRESTRICTED)
     return _apply(env, ImageAccess(rights=None, scopes=scopes, scope_names=scope_names, home=home))
 
 

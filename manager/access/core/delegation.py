@@ -8,42 +8,48 @@ from api.access.grants import GrantIndex
 from api.access.operation import Action
 from api.access.rights import AdminRequired, MissingEntitlement, MissingRight, Rights
 from api.access.roles import ADMIN, ALL
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.errors import NotFound
 from api.types.access import AccessPolicy, Grant
 from manager.access.core.changes import describe_grant
 from manager.access.core.validate import validate_grants
 
 
-def with_grant(policy: AccessPolicy, grant: Grant, rights: Rights | None) -> AccessPolicy:
+def with_grant(policy: AccessPolicy, grant: Grant, rights: Rights | Unrestricted) -> AccessPolicy:
     """Return the policy with a grant, in place of one that differs only in its entitlements.
 
-    rights: those of the user who grants; None for an administrator.
+    rights: those of the user who grants.
     Errors:  InvalidArgument, PermissionDenied.
     """
-    if rights is not None:
+    if rights is not UNRESTRICTED:
         _require_right(rights, "create", grant.Scope)
     validate_grants(policy, [grant])
     replaced, others = _split(policy, grant)
-    if rights is not None:
+    if rights is not UNRESTRICTED:
         _require_permissions(policy, rights, [grant, *replaced])
     return replace(policy, Grants=[*others, grant])
 
 
-def without_grant(policy: AccessPolicy, grant: Grant, rights: Rights | None) -> AccessPolicy:
+def without_grant(
+    policy: AccessPolicy, grant: Grant, rights: Rights | Unrestricted
+) -> AccessPolicy:
     """Return the policy without a grant. Errors: NotFound, PermissionDenied."""
-    if rights is not None:
+    if rights is not UNRESTRICTED:
         _require_right(rights, "delete", grant.Scope)
     removed, others = _split(policy, grant)
     if not removed:
         raise NotFound(f"there is no {describe_grant(grant)}: see `skep grant ls`")
-    if rights is not None:
+    if rights is not UNRESTRICTED:
         _require_permissions(policy, rights, removed)
     return replace(policy, Grants=others)
 
 
-def may_manage(rights: Rights | None, verb: Action, scope: str) -> bool:
+def may_manage(rights: Rights | Unrestricted, verb: Action, scope: str) -> bool:
     """Return whether a user has a right on the grants of a scope."""
-    return rights is None or (verb, "access") in rights.by_scope.get(scope, rights.cluster).rights
+    return (
+        rights is UNRESTRICTED
+        or (verb, "access") in rights.by_scope.get(scope, rights.cluster).rights
+    )
 
 
 def _require_right(rights: Rights, verb: Action, scope: str) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cached_property, partial
 from typing import Any, Final, Generic
 
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.types.access import AccessScope
 from manager.core.objects.owners import get_owner
 from manager.core.store.memos import Memo
@@ -37,8 +38,8 @@ from manager.core.store.tables import (
 from manager.secrets.core.names import VERSION_OF_LABEL
 from manager.secrets.vault.core.problems import SERVER_PROBLEM_ID
 
-Stacks = Collection[str] | None
-"""The names of some stacks; None for the whole cluster."""
+Stacks = Collection[str] | Unrestricted
+"""The names of some stacks, or all of them."""
 
 _COMMON_KINDS: Final = frozenset(
     table.kind for table in (CLUSTERS, NODES, ACCESS_SETTINGS, SIGNING_KEYS)
@@ -106,7 +107,7 @@ class ScopedView(View):
             return Rows(table, source)
         if table.kind not in _FILTERED_KINDS:
             return Rows(table, _VisibleSource(source, set, lambda _: False))
-        if (stacks := self._narrower.get(table.kind, self._stacks)) is None:
+        if (stacks := self._narrower.get(table.kind, self._stacks)) is UNRESTRICTED:
             return Rows(table, source)
         list_ids = partial(self._list_ids, table, stacks)
         is_visible = partial(self._is_visible, table, stacks)

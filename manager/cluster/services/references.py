@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from api.access.unrestricted import UNRESTRICTED
 from api.cluster_errors import IngressAttachment, PublishedPortTaken, ReferencesMissing
 from api.errors import Forbidden
 from api.node_networks import find_predefined_network
@@ -63,7 +64,7 @@ def resolve_networks(tx: View | Transaction, spec: ServiceSpec) -> ServiceSpec:
 
 def check_content_rights(env: ClusterEnv, spec: ServiceSpec) -> None:
     """Refuse secrets and configs that the user may not use, before an error describes them."""
-    if env.rights is not None:
+    if env.rights is not UNRESTRICTED:
         from manager.access.admission.core import references  # noqa: PLC0415 - off in most clusters
 
         references.check_new_contents(env.store.view(), env.rights, spec)

@@ -8,6 +8,7 @@ from enum import StrEnum
 from msgspec.structs import replace
 
 from api.access.principal import SYSTEM, Principal
+from api.access.unrestricted import UNRESTRICTED
 from api.cluster_errors import (
     ModeChange,
     NoPreviousSpec,
@@ -116,7 +117,7 @@ def _restore_hidden_values(
     env: ClusterEnv, ref: str, version: int, spec: ServiceSpec
 ) -> ServiceSpec:
     """Undo the redaction of an inspected spec, which `docker service scale` sends back."""
-    if env.rights is None:
+    if env.rights is UNRESTRICTED:
         return spec
     from manager.access.admission.trials import try_hidden_update  # noqa: PLC0415 - mostly off
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
+from api.access.unrestricted import UNRESTRICTED
 from api.swarm_errors import NoLeader
 from api.types.swarm import ClusterInfo, JoinTokens, PeerNode, Swarm, SwarmInfo
 from manager.cluster.env import ClusterEnv
@@ -21,7 +22,7 @@ TWO_MANAGERS_WARNING = (
 async def inspect_swarm(env: ClusterEnv) -> Swarm:
     """Return the swarm. Only administrators get its join tokens."""
     swarm = to_swarm(get_cluster(env.store.view().clusters))
-    if env.rights is None:
+    if env.rights is UNRESTRICTED:
         return swarm
     from api.access.redaction import HIDDEN  # noqa: PLC0415 - off in most clusters
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.errors import InvalidArgument
 from api.filters import has_labels
 from api.types.cluster_events import GAP, ClusterEvent
@@ -34,7 +35,7 @@ class EventFilter:
     """One reader's filters and rights. Errors: InvalidArgument for an unknown key or type."""
 
     def __init__(
-        self, filters: Mapping[str, Collection[str]], rights: Rights | None = None
+        self, filters: Mapping[str, Collection[str]], rights: Rights | Unrestricted
     ) -> None:
         self._rights = rights
         self._values: dict[str, set[str]] = {}
@@ -57,7 +58,7 @@ class EventFilter:
         return (
             self._allows("type", "container")
             and self._allows("node", node_id, node_name)
-            and (self._rights is None or self._rights.allows_anywhere("watch", "container"))
+            and (self._rights is UNRESTRICTED or self._rights.allows_anywhere("watch", "container"))
         )
 
     def matches(self, event: ClusterEvent, labels: Mapping[str, str]) -> bool:
@@ -70,7 +71,7 @@ class EventFilter:
             and self._allows("stack", event.Stack)
             and self._allows("node", event.NodeID, event.Node)
             and has_labels(labels, self._values.get("label", ()))
-            and (self._rights is None or _may_watch(self._rights, event))
+            and (self._rights is UNRESTRICTED or _may_watch(self._rights, event))
         )
 
     def _allows(self, key: str, *candidates: str) -> bool:

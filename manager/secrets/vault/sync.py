@@ -7,6 +7,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Conflict
 from api.ids import new_object_id
 from api.types.contents import Cause, RotateResponse
@@ -105,7 +106,7 @@ def apply_plan(
 
 async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> dict[str, Any]:
     """Read a secret's path, unless the user could not store the value."""
-    if env.rights is not None:
+    if env.rights is not UNRESTRICTED:
         from manager.access.admission import trials  # noqa: PLC0415 - off in most clusters
 
         await trials.try_secret(env, secret.spec)

@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 import pytest
 
+from api.access.control import ALLOW_ALL
 from api.http.app import Api
 from engine.routes.images import router
 from tests.api.served import Client, serve
@@ -32,7 +33,7 @@ async def images(tmp_path: Path) -> AsyncIterator[ImageStoreHarness]:
 @pytest.fixture
 async def client(images: ImageStoreHarness, tmp_path: Path) -> AsyncIterator[Client]:
     """Yield a client of the image routes on that store."""
-    app = Api()
+    app = Api(ALLOW_ALL)
     app.state.images_env = images.env
     app.state.containers_env = SimpleNamespace(trust=None)  # a pull reports the policy's verdict
     app.include_router(router)

@@ -61,7 +61,7 @@ def check_new_contents(view: View, rights: Rights, spec: ServiceSpec) -> None:
         kind, name = _get_kind(content), get_original_name(content)
         listing_stacks = (
             stack
-            for stack in rights.get_stacks("use", kind) or ()
+            for stack in rights.list_granted_stacks("use", kind)
             if name in get_listed_names(rights.scopes.by_stack[stack], kind)
         )
         if content.id not in held_ids and not any(listing_stacks):

@@ -66,5 +66,5 @@ async def test_broken_recorder_does_not_change_the_result() -> None:
             raise OSError("disk full")
 
     with pytest.raises(NotFound):
-        async with AccessControl(recorder=BrokenRecorder()).check(ANN, "GET", "/nodes/x"):
+        async with AccessControl(None, BrokenRecorder()).check(ANN, "GET", "/nodes/x"):
             raise NotFound("no such node")

@@ -3,6 +3,7 @@
 import pytest
 
 from api.access.grants import GrantIndex
+from api.access.unrestricted import UNRESTRICTED
 from api.types.access import AccessRole, Entitlement, RoleRule
 from tests.fakes.access_source import build_policy
 
@@ -24,7 +25,7 @@ def test_grants_to_the_user_and_its_groups_add_up():
         "ann viewer *", "@ops operator blog", "@dev deployer shop", "bob admin *", groups=("ops",)
     )
 
-    assert rights.get_stacks("list", "service") is None
+    assert rights.get_stacks("list", "service") is UNRESTRICTED
     assert rights.get_stacks("logs", "service") == {"blog"}
     assert rights.get_stacks("create", "service") == set()
 

@@ -11,6 +11,7 @@ from api import host_labels
 from api.access.grants import NO_POLICY, GrantIndex
 from api.access.principal import Principal, PrincipalKind
 from api.access.privileges import list_label_requirements, list_socket_requirements
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.errors import PermissionDenied
 from api.labels import LABELS
 from api.socket_labels import CONTAINER_ROLE, CONTAINER_SCOPE, ROLE, SCOPE
@@ -100,7 +101,7 @@ def test_entering_a_task_needs_the_rights_of_its_socket() -> None:
     [
         (POLICY, "viewer", "stack:web", {"web", "db"}),
         (POLICY, "viewer", "blog", {"blog"}),
-        (POLICY, "viewer", "*", None),
+        (POLICY, "viewer", "*", UNRESTRICTED),
         (POLICY, "viewer", "stack:outside", set()),
         (POLICY, "viewer", "removed", set()),
         (POLICY, "removed", "*", set()),
@@ -108,11 +109,11 @@ def test_entering_a_task_needs_the_rights_of_its_socket() -> None:
         (NO_POLICY, "viewer", "stack:web", {"web"}),
         (NO_POLICY, "viewer", "stack:", set()),
         (NO_POLICY, "viewer", "stack:*", {"*"}),
-        (NO_POLICY, "viewer", "*", None),
+        (NO_POLICY, "viewer", "*", UNRESTRICTED),
     ],
 )
 def test_socket_sees_the_stacks_of_its_scope(
-    policy: AccessPolicy, role: str, scope: str, expected: set[str] | None
+    policy: AccessPolicy, role: str, scope: str, expected: set[str] | Unrestricted
 ) -> None:
     rights = GrantIndex(policy).get_service_rights("service:x", role, scope)
 

@@ -15,6 +15,7 @@ from api.access.review import (
     parse_question,
 )
 from api.access.roles import KINDS
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument, PermissionDenied
 from tests.fakes.access import build_rights
 from tests.fakes.access_source import FakeAccessSource, build_policy
@@ -88,7 +89,7 @@ def test_administrator_asks_for_a_user_with_the_stored_groups():
     source = FakeAccessSource(POLICY)
     source.log_in("bob", "ops")
 
-    rights = choose_rights(source, GrantIndex(POLICY), None, "bob", [])
+    rights = choose_rights(source, GrantIndex(POLICY), UNRESTRICTED, "bob", [])
 
     assert rights.allows("create", "access", "blog")
 

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from api.access.control import AccessControl
 from api.access.principal import SYSTEM, Principal, PrincipalKind
 from api.access.request import OwnedObject
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import PermissionDenied, Unauthenticated
 from api.http.enforcer import PolicyEnforcer
 from api.types.access import CredentialKind
@@ -49,7 +50,7 @@ class Process:
 
 @pytest.mark.parametrize("principal", [ACCOUNT, CERTIFIED, Principal(PrincipalKind.ANONYMOUS)])
 async def test_clients_are_unrestricted_only_without_a_policy(principal):
-    assert (await Process().request(principal, "/swarm/unlockkey")).rights is None
+    assert (await Process().request(principal, "/swarm/unlockkey")).rights is UNRESTRICTED
     with pytest.raises(PermissionDenied):
         await Process(build_policy()).request(principal, "/swarm/unlockkey")
 

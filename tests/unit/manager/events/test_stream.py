@@ -12,6 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument, Unavailable
 from api.types.cluster_events import BOOKMARK, ClusterEvent
 from api.types.stacks import NAMESPACE_LABEL
@@ -87,7 +88,9 @@ class Harness:
         env = EventsEnv(self.store, self.read_barrier, self.open_stream, CLOCK)
         query = StreamQuery(
             start=stream.find_start(env, cursor, since_ns),
-            event_filter=EventFilter({key: [value] for key, value in filters.items()}),
+            event_filter=EventFilter(
+                {key: [value] for key, value in filters.items()}, UNRESTRICTED
+            ),
             follow=follow,
             principal=SYSTEM,
         )
@@ -192,7 +195,7 @@ async def test_filter_without_containers_contacts_no_node() -> None:
 @pytest.mark.parametrize("filters", [{"colour": ["red"]}, {"type": ["tasks"]}, {"node": [""]}])
 def test_invalid_filter_is_rejected(filters: dict[str, list[str]]) -> None:
     with pytest.raises(InvalidArgument, match="invalid"):
-        EventFilter(filters)
+        EventFilter(filters, UNRESTRICTED)
 
 
 @pytest.mark.parametrize("cursor", ["nonsense", "c2-1-0-0", "c1-fff-0-0", "c1-0-0-0", "c1-1-0-0.w"])
@@ -228,7 +231,7 @@ async def test_overflowed_store_history_is_one_gap() -> None:
 async def test_slow_reader_gets_a_gap_and_then_new_events() -> None:
     async with harness() as h:
         position = EventPosition(h.store.view().version + 1)
-        async with aclosing(read_log(h.store, position, EventFilter({}))) as batches:
+        async with aclosing(read_log(h.store, position, EventFilter({}, UNRESTRICTED))) as batches:
             await anext(batches)
             await h.create_tasks(*(f"t{number}" for number in range(MAX_PENDING_EVENTS + 1)))
             await h.create_tasks("last")

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
 from api.access.rights import Rights
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.types.access import AccessPolicy, AccessScope, Grant
 from api.types.cluster_events import BOOKMARK, ClusterEvent
 from api.types.nodes import DrainRequest
@@ -36,7 +37,7 @@ def shop() -> Iterator[Shop]:
 
 
 def read_events(
-    shop: Shop, since_ns: int, rights: Rights | None = None, **filters: str
+    shop: Shop, since_ns: int, rights: Rights | Unrestricted, **filters: str
 ) -> list[ClusterEvent]:
     async def read_barrier() -> None:
         pass
@@ -64,7 +65,9 @@ def test_rollout_has_an_event_for_each_state(shop: Shop) -> None:
     shop.control("web", RolloutCommand.ABORT)
     shop.settle()
 
-    events = read_events(shop, since_ns, type="service", service="shop_web", stack="shop")
+    events = read_events(
+        shop, since_ns, UNRESTRICTED, type="service", service="shop_web", stack="shop"
+    )
 
     rollout = [event for event in events if event.Action.startswith("rollout_")]
     assert [event.Action for event in rollout] == [
@@ -79,7 +82,7 @@ def test_failed_deploy_has_an_event_for_each_state(shop: Shop) -> None:
     since_ns = shop.clock.now_ns()
     shop.deploy(stack(service("web", labels=CANARY), service("db", BROKEN)))
 
-    events = read_events(shop, since_ns, type="stack", stack="shop")
+    events = read_events(shop, since_ns, UNRESTRICTED, type="stack", stack="shop")
 
     assert [(event.Action, event.Attributes["revision"]) for event in events] == [
         ("deploying", "2"),
@@ -94,7 +97,7 @@ def test_drain_has_an_event_for_each_state(shop: Shop) -> None:
     shop.call(drain_node(shop.env, "w1", DrainRequest()))
     shop.wait(60)
 
-    events = read_events(shop, since_ns, type="node", node="host-w1")
+    events = read_events(shop, since_ns, UNRESTRICTED, type="node", node="host-w1")
 
     assert [event.Attributes["drain.new"] for event in events] == ["moving", "complete"]
     assert events[0].Attributes["availability.new"] == "drain"
@@ -108,7 +111,7 @@ def test_scaling_decision_follows_the_update_of_its_service(shop: Shop) -> None:
     shop.update("db", replace(db, Labels=labels))
     shop.wait(30)
 
-    *_, update, decision = read_events(shop, since_ns, type="service", stack="shop")
+    *_, update, decision = read_events(shop, since_ns, UNRESTRICTED, type="service", stack="shop")
 
     assert (update.Action, update.Attributes["replicas.new"]) == ("update", "5")
     assert (decision.Action, decision.Service) == ("autoscale", "shop_db")
@@ -124,7 +127,7 @@ def test_reader_gets_only_the_events_of_its_scope(shop: Shop, kind: str) -> None
     )
     since_ns = shop.clock.now_ns()
     shop.deploy(stack(service("web", labels=CANARY), service("db", "v2")))
-    everything = read_events(shop, since_ns, type=kind)
+    everything = read_events(shop, since_ns, UNRESTRICTED, type=kind)
 
     seen = [read_events(shop, since_ns, build_rights(policy, name), type=kind) for name in names]
 

@@ -13,6 +13,7 @@ import pytest
 from msgspec.structs import replace
 
 from api.access.redactor import Redactor
+from api.access.unrestricted import UNRESTRICTED
 from api.addresses import AddressOutside
 from api.cluster_errors import FailedPrecondition
 from api.errors import SkepError
@@ -237,7 +238,7 @@ async def test_api_shows_one_address_on_ingress_and_counts_all() -> None:
 
         service = await inspect_service(env, service_id, insert_defaults=False)
         (attachment,) = task_to_api(
-            task, harness.cluster.store.view(), Redactor()
+            task, harness.cluster.store.view(), Redactor(UNRESTRICTED)
         ).NetworksAttachments
         status = (await inspect_network(env, "ingress", is_verbose=False)).Status
 

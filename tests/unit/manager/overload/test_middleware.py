@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 from starlette.types import Message, Receive, Scope, Send
 
+from api.access.control import ALLOW_ALL
 from api.http.hijack import CONNECTION_EXTENSION
 from manager.overload.middleware import RequestLimit, RequestPacer
 from manager.overload.monitor import LoadMonitor
@@ -41,6 +42,7 @@ async def test_full_lane_refuses_with_retry_after_and_leaves_other_lanes_open(
             FakeLeadership(is_leader=False, leader_address=LEADER),
             FakeLeader({LEADER: partial(serve_forwarded, leader.app)}),
             cluster.store,
+            ALLOW_ALL,
         )
         cluster.log.hold()
         first = asyncio.create_task(serve_local(leader.app, _create_secret("first")))

@@ -11,6 +11,7 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 from starlette.types import Message, Scope
 
+from api.access.control import ALLOW_ALL
 from api.access.operation import Operation, Server
 from api.http.bodies import JsonResponse
 from manager.ports.leadership import ApiRequest, ApiResponse
@@ -45,7 +46,7 @@ def _app(
     async def live() -> JsonResponse:
         return JsonResponse("alive")
 
-    app = ManagerHttpApi(leadership, leader, SmallCluster().store)
+    app = ManagerHttpApi(leadership, leader, SmallCluster().store, ALLOW_ALL)
     app.include_router(router)
     return app
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from fastapi import APIRouter, Request
 
+from api.access.control import ALLOW_ALL
 from api.http.bodies import EmptyResponse, JsonResponse
 from manager.ports.leadership import ApiRequest
 from manager.ports.outcomes import NotLeader
@@ -26,7 +27,7 @@ def _app(leadership: FakeLeadership) -> ManagerHttpApi:
     async def nothing() -> EmptyResponse:
         return EmptyResponse()
 
-    app = ManagerHttpApi(leadership, FakeLeader(), SmallCluster().store)
+    app = ManagerHttpApi(leadership, FakeLeader(), SmallCluster().store, ALLOW_ALL)
     app.include_router(router)
     return app
 

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from api.access.control import ALLOW_ALL
 from manager.cluster.env import ClusterEnv
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.ports.outcomes import NotLeader
@@ -21,7 +22,7 @@ from tests.unit.manager.gateway.test_record_results import advance_to_gate
 
 
 def app_of(env: ClusterEnv, leadership: FakeLeadership, leader: FakeLeader) -> ManagerHttpApi:
-    app = ManagerHttpApi(leadership, leader, env.store)
+    app = ManagerHttpApi(leadership, leader, env.store, ALLOW_ALL)
     app.state.cluster_env = env
     app.include_router(rollouts.router)
     return app

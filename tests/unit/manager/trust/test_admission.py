@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
+from api.access.unrestricted import UNRESTRICTED
 from api.types.nodes import EngineDescription, NodeDescription
 from api.types.services import ServiceSpec
 from api.types.tasks import ContainerSpec, TaskSpec
@@ -280,7 +281,9 @@ async def test_policy_changes_and_failed_checks_are_events(web):
         updates = [
             update
             for entry in iter(watch.poll, [])
-            for update in convert_entry(entry, lambda *_: None, EventPosition(0), EventFilter({}))
+            for update in convert_entry(
+                entry, lambda *_: None, EventPosition(0), EventFilter({}, UNRESTRICTED)
+            )
         ]
     assert [f"{update.event.Type} {update.event.Action}" for update in updates] == [
         "trust update", "service create", "service untrusted", "service update", "trust remove",

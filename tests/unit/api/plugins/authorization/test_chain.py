@@ -15,7 +15,7 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 
 from agent.access.replica import AccessReplica
-from api.access.control import AccessControl
+from api.access.control import ALLOW_ALL, AccessControl
 from api.errors import NotFound
 from api.http.bodies import JSON_LIMIT_BYTES, JsonResponse, StreamResponse
 from api.http.fastapi_app import FastApiApp
@@ -102,10 +102,10 @@ class Daemon:
 @pytest.fixture
 async def daemon(tmp_path: Path) -> AsyncIterator[Daemon]:
     with run_authorization_plugin(tmp_path / "first.sock") as plugin:
-        running, app = Daemon(plugin, Client(tmp_path / "api")), FastApiApp()
+        running, app = Daemon(plugin, Client(tmp_path / "api")), FastApiApp(ALLOW_ALL)
         app.state.created = running.created
         app.include_router(router)
-        access, directories = AccessControl(recorder=running.audit), PluginDirectories(tmp_path, ())
+        access, directories = AccessControl(None, running.audit), PluginDirectories(tmp_path, ())
         app.add_forwarder(
             lambda inner: PluginGate(
                 inner, lambda: running.names, access, AccessReplica(), directories

@@ -2,6 +2,7 @@
 
 import pytest
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import NotFound, PermissionDenied
 from api.types.access import AccessRole, RoleRule
 from manager.access.core.changes import list_changes
@@ -20,7 +21,9 @@ POLICY = build_policy(
 
 
 def grant(user, text):
-    policy = with_grant(POLICY, parse_grant(text), user and build_rights(POLICY, user))
+    policy = with_grant(
+        POLICY, parse_grant(text), build_rights(POLICY, user) if user else UNRESTRICTED
+    )
     return list_changes(POLICY, policy)
 
 

@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from api.access.unrestricted import UNRESTRICTED
 from api.types.access import User
 from api.types.stacks import NAMESPACE_LABEL
 from manager.access.core.view import ScopedView
@@ -90,7 +91,7 @@ def test_lookups_by_id_and_name_find_no_objects_of_other_stacks() -> None:
     assert view.unfiltered.services.require("s1").id == "s1"
 
 
-@pytest.mark.parametrize("stacks", [{"web"}, None])
+@pytest.mark.parametrize("stacks", [{"web"}, UNRESTRICTED])
 def test_tables_without_a_rule_are_empty(stacks: set[str] | None) -> None:
     stored = StoredUser(id="u1", user=User(ID="u1", Name="alice"))
     state = state_after(lambda tx: tx.users.create(stored), state=build_state([]), index=3)

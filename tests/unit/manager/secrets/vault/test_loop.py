@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
 from api.access.redactor import Redactor
+from api.access.unrestricted import UNRESTRICTED
 from api.types.services import UpdateConfig
 from api.types.tasks import TaskSpec, TaskState
 from manager.cluster.secrets import SECRET
@@ -41,7 +42,11 @@ def list_running(cluster: Cluster) -> list[tuple[str, dict[str, int], str]]:
     """Return the id, the values and the displayed error of each running task."""
     view = cluster.view
     return [
-        (task.id, read_values(view, task.spec), to_api(task, view, Redactor()).Status.Err)
+        (
+            task.id,
+            read_values(view, task.spec),
+            to_api(task, view, Redactor(UNRESTRICTED)).Status.Err,
+        )
         for task in view.tasks
         if task.status.State is TaskState.RUNNING
     ]
