@@ -115,7 +115,7 @@ async def _serve(
     loop = asyncio.get_running_loop()
     for signal_number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         loop.add_signal_handler(signal_number, signals.put_nowait, signal_number)
-    live_settings = LiveSettings(config.settings)
+    live_settings = LiveSettings(config.settings, config.origin.compatibility_level)
     await _share_registry_settings(config.settings)
     metrics_listeners = swarm_wiring.open_metrics_listeners(config)
     swarm = swarm_wiring.prepare(config)

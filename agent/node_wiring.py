@@ -35,6 +35,7 @@ from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.secrets.credentials import remove_credentials
+from agent.startup.origin import follow_cluster_level
 from agent.stats.kernel_counters import KernelCounters, list_task_processes
 from agent.stats.sampler import UsageSampler
 from agent.swarm.certificates import NodeCertificates
@@ -111,6 +112,7 @@ def new_node(
             random=random,
             node=lambda: _get_node_info(certificates.node_id),
             networks=overlays,
+            get_compatibility_level=lambda: settings.compatibility_level,
             volumes=volumes,
             add_plugin_task=lambda task: get_plugin_tasks().add(task),
             get_allowed_privileges=lambda: settings.current.allow_service_privileges,
@@ -149,6 +151,7 @@ def new_node(
             usage=UsageSampler(counters.read, clock),
             access=AccessSync(access),
             set_trust_policy=engine.containers.trust.set_swarm_policy,
+            follow_compatibility_level=partial(follow_cluster_level, settings),
         ),
         state,
     )

@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from api.compatibility import PRUNE_EXCLUSIONS, CompatibilityLevel
 from api.errors import InvalidArgument
 
 _TRUE_VALUES = frozenset({"1", "true", "True"})
@@ -100,11 +101,26 @@ def has_labels(labels: Mapping[str, str], selectors: Collection[str]) -> bool:
     )
 
 
+class _AnyExclusionFilters(Filters):
+    """Filters in which each value of `label!` excludes objects on its own."""
+
+    __slots__ = ()
+
+
+def to_prune_filters(filters: Filters, level: CompatibilityLevel) -> Filters:
+    """Return a prune's filters with the meaning that they have at a compatibility level."""
+    if not PRUNE_EXCLUSIONS.is_withheld_at(level):
+        return filters
+    return _AnyExclusionFilters(filters, filters._disabled)  # noqa: SLF001 - of this module
+
+
 def passes_label_filters(labels: Mapping[str, str], filters: Mapping[str, Collection[str]]) -> bool:
     """Return whether an object has all labels of `label`, and not all labels of `label!`."""
-    return has_labels(labels, filters.get("label", ())) and not (
-        "label!" in filters and has_labels(labels, filters["label!"])
-    )
+    if isinstance(filters, _AnyExclusionFilters):
+        is_excluded = any(has_labels(labels, [text]) for text in filters.get("label!", ()))
+    else:
+        is_excluded = "label!" in filters and has_labels(labels, filters["label!"])
+    return has_labels(labels, filters.get("label", ())) and not is_excluded
 
 
 def _parse_values(key: str, values: Any) -> dict[str, bool]:

@@ -6,14 +6,19 @@ from collections.abc import Mapping, Sequence
 
 import structlog
 
+from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from api.labels import LabelScope, check_labels
 
 log = structlog.get_logger(__name__)
 
 
 def check_and_log_labels(
-    labels: Mapping[str, str], scope: LabelScope, stored: Sequence[Mapping[str, str]] = ()
+    labels: Mapping[str, str],
+    scope: LabelScope,
+    stored: Sequence[Mapping[str, str]] = (),
+    *,
+    level: CompatibilityLevel = NEWEST_LEVEL,
 ) -> None:
     """Log the warnings of `check_labels`. Errors: MistypedLabel."""
-    for warning in check_labels(labels, scope, stored):
+    for warning in check_labels(labels, scope, stored, level=level):
         log.warning("label.without_effect", reason=warning)

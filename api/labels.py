@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from api.compatibility import MISTYPED_LABELS, NEWEST_LEVEL, CompatibilityLevel
 from api.errors import InvalidArgument
 from api.types.networks import NetworkCreateRequest
 
@@ -188,7 +189,11 @@ class MistypedLabel(InvalidArgument):
 
 
 def check_labels(
-    labels: Mapping[str, str], scope: LabelScope, stored: Sequence[Mapping[str, str]] = ()
+    labels: Mapping[str, str],
+    scope: LabelScope,
+    stored: Sequence[Mapping[str, str]] = (),
+    *,
+    level: CompatibilityLevel = NEWEST_LEVEL,
 ) -> list[str]:
     """Return a warning for each label that has Skep's prefix but no effect in this scope.
 
@@ -208,7 +213,7 @@ def check_labels(
     for key in suspects[:_MAX_WARNINGS]:
         hint, is_mistake = _diagnose(key, scope)
         message = f"label {json.dumps(key[:_MAX_QUOTED_LENGTH])} has no effect: {hint}"
-        if is_mistake and key not in unchanged:
+        if is_mistake and key not in unchanged and not MISTYPED_LABELS.is_withheld_at(level):
             raise MistypedLabel(message)
         if hint:
             warnings.append(message)
@@ -217,10 +222,13 @@ def check_labels(
     return warnings
 
 
-def check_network_labels(request: NetworkCreateRequest) -> str:
+def check_network_labels(
+    request: NetworkCreateRequest, level: CompatibilityLevel = NEWEST_LEVEL
+) -> str:
     """Return the warnings about a new network's labels and options. Errors: MistypedLabel."""
-    warnings = check_labels(request.Labels or {}, LabelScope.NETWORK)
-    return "; ".join(warnings + check_labels(request.Options or {}, LabelScope.NETWORK_OPTIONS))
+    warnings = check_labels(request.Labels or {}, LabelScope.NETWORK, level=level)
+    warnings += check_labels(request.Options or {}, LabelScope.NETWORK_OPTIONS, level=level)
+    return "; ".join(warnings)
 
 
 def to_registry_key(key: str) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import importlib
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from types import ModuleType
 
 from msgspec import Struct
@@ -144,6 +144,10 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("trust verify", "client.commands.trust:VERIFY", "verify an image, and explain the verdict"),
         Entry("trust rm", "client.commands.trust:RM", "remove the trust policy"),
 
+        Entry("compatibility", "", "keep the behaviour of an earlier release, or leave it"),
+        Entry("compatibility show", "client.commands.compatibility:SHOW", "show the compatibility level, and what a newer one changes"),
+        Entry("compatibility set", "client.commands.compatibility:SET", "set the compatibility level"),
+
         Entry("cluster", "", "show the managers, and back up their state"),
         Entry("cluster status", "client.commands.cluster:STATUS", "show the managers' Raft roles and replication progress"),
         Entry("cluster label", "client.commands.cluster:LABEL", "set labels of the cluster, such as skep.rebalance=auto"),
@@ -174,6 +178,12 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
 # fmt: on
 ENTRIES: Mapping[str, Entry] = {
     entry.name: entry for entries in SECTIONS.values() for entry in entries
+}
+# The commands that used the API in 0.2.0, where they knew no contexts.
+COMMANDS_OF_0_2: Set[str] = {
+    *(name for name in ENTRIES if name.startswith(("rollout ", "service "))),
+    *("secret rotate", "config rotate", "doctor", "network doctor", "backup"),
+    *("cluster status", "cluster label", "cluster backup", "cluster restore"),
 }
 ROOT = Entry("", "", "run containers and swarms, and operate them from any machine")
 

@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from api.errors import SkepError, strip_rpc_prefix
 from client.command import UsageError
 from client.command_line import CommandParser, find_command
-from client.command_table import ROOT, Entry, load_command
+from client.command_table import COMMANDS_OF_0_2, ROOT, Entry, load_command
+from client.connection.resolve import uses_current_context
 from client.exit_codes import ExitCode
 from client.output.terminal import print_error
 
@@ -63,7 +64,12 @@ def _run_command(entry: Entry, words: Sequence[str]) -> int:
     command = load_command(entry)
     if command.parses_own_arguments:
         return command.run(argparse.Namespace(arguments=words))
-    return command.run(CommandParser(entry, command).parse_words(words))
+    args = CommandParser(entry, command).parse_words(words)
+    if entry.name in COMMANDS_OF_0_2 and uses_current_context(args):
+        from client.connection.local_node import prefer_local_node  # noqa: PLC0415 - rarely needed
+
+        prefer_local_node(args)
+    return command.run(args)
 
 
 def _run_group(group: Entry, words: Sequence[str]) -> int:

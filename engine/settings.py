@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from api.types.containers import Ulimit
 from api.types.resources import GenericResource
 from api.types.trust import TrustPolicy
@@ -167,7 +168,11 @@ def container_root_ids(settings: Settings) -> tuple[int, int]:
 
 
 class LiveSettings:
-    """The current settings. A reload replaces `current`, so read it at each use."""
+    """The current settings. A reload replaces `current`, so read it at each use.
 
-    def __init__(self, current: Settings) -> None:
+    `compatibility_level` is not configured: it comes from the data root, or from the swarm.
+    """
+
+    def __init__(self, current: Settings, level: CompatibilityLevel = NEWEST_LEVEL) -> None:
         self.current = current
+        self.compatibility_level = level

@@ -416,6 +416,7 @@ def _session_from_wire(message: wire.SessionMessage) -> SessionMessage | LeaderR
         has_access_policy=message.has_access_policy,
         reconnect_window_s=message.reconnect_window_ms / 1000,
         successor_address=message.successor_address,
+        compatibility_level=message.compatibility_level,
     )
 
 

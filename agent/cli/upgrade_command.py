@@ -12,7 +12,7 @@ import sqlite3
 import sys
 import tomllib
 from collections.abc import Iterator, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -36,13 +36,15 @@ from agent.core.upgrade import (
     StoredFile,
     UpgradeFinding,
     check_cluster,
-    check_file_modes,
     check_node,
     check_unavailable_manager,
     max_schema_of_release,
 )
+from agent.core.upgrade_changes import LevelInfo, check_behavior_changes
+from agent.startup.origin import read_origin
+from api.compatibility import Compatibility, CompatibilityLevel, get_level_of_release
 from api.errors import InvalidArgument, SkepError
-from api.formats import CLUSTER_SCHEMA, FILES
+from api.formats import CLUSTER_SCHEMA, FILES, MIN_RELEASE_BY_SCHEMA
 from api.types.services import Service
 from api.versions import SKEP_COMPONENT
 from client.command import Command
@@ -158,8 +160,34 @@ def _run_checks(
             yield from check_tcp_clients(command_line, running_version)
     swarm = info.get("Swarm") or {}
     yield from _check_swarm(socket, swarm, release)
-    if swarm.get("ControlAvailable") and release.schema > max_schema_of_release(running_version):
-        yield from check_file_modes(running_version, _fetch_services(socket))
+    if release.schema >= max_schema_of_release(CompatibilityLevel.V0_3):
+        is_manager = bool(swarm.get("ControlAvailable"))
+        is_member = swarm.get("LocalNodeState", "inactive") != "inactive"
+        yield from check_behavior_changes(
+            LevelInfo(
+                level=_find_level(socket, root, running_version, is_manager=is_manager),
+                has_levels=release.schema > max_schema_of_release(CompatibilityLevel.V0_3),
+                is_in_swarm=is_member if info else (root / "swarm/node.json").exists(),
+                services=_fetch_services(socket) if is_manager else None,
+            )
+        )
+
+
+def _find_level(
+    socket: Path, root: Path, running_version: str, *, is_manager: bool
+) -> CompatibilityLevel:
+    """Return the compatibility level that this node has, or will have after the upgrade."""
+    if not running_version:
+        return read_origin(root).compatibility_level
+    path = "/cluster/compatibility" if is_manager else "/skep/compatibility"
+    # Releases before 0.4.0 do not have these routes.
+    with suppress(SkepError), send_request(socket, "GET", path) as response:
+        return msgspec.json.decode(response.read(), type=Compatibility).Level
+    if is_manager:  # the oldest manager decides
+        with send_request(socket, "GET", "/cluster/status") as response:
+            schema = json.loads(response.read()).get("Schema") or _INITIAL_FORMAT_VERSION
+        return get_level_of_release(MIN_RELEASE_BY_SCHEMA.get(schema, running_version))
+    return get_level_of_release(running_version)
 
 
 def _check_swarm(
@@ -180,13 +208,13 @@ def _check_swarm(
         )
 
 
-def _fetch_services(socket: Path) -> list[Service]:
-    """Return the services; [] without a quorum, which is reported as a separate finding."""
+def _fetch_services(socket: Path) -> list[Service] | None:
+    """Return the services; None without a quorum, which is reported as a separate finding."""
     try:
         with send_request(socket, "GET", "/services") as response:
             return msgspec.json.decode(response.read(), type=list[Service])
     except SkepError:
-        return []
+        return None
 
 
 def _fetch_info(socket: Path) -> dict[str, Any]:

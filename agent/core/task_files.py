@@ -14,6 +14,7 @@ from agent.core.task_to_container import (
     build_template_context,
     expand_container_spec,
 )
+from api.compatibility import FILE_MODE_ZERO, NEWEST_LEVEL, CompatibilityLevel
 from api.container_templates import TEMPLATE_NAME
 from api.errors import InvalidArgument, NotFound
 from api.secret_variables import to_config_path, to_secret_path
@@ -73,6 +74,7 @@ def build_task_files(
     node: TemplateNodeInfo,
     secrets: Mapping[str, AssignedSecret],
     configs: Mapping[str, AssignedConfig],
+    level: CompatibilityLevel = NEWEST_LEVEL,
 ) -> list[TaskFile]:
     """Return a task's secret and config files, with their templates expanded.
 
@@ -101,12 +103,13 @@ def build_task_files(
             unexpanded_files.append((config_ref.File, path, config))
     context = build_template_context(task, node).to_record()
     inputs = _TemplateInputs(context, task_secrets, task_configs, _parse_env(spec.Env))
+    zero_mode = FileTarget().Mode if FILE_MODE_ZERO.is_withheld_at(level) else 0
     return [
         TaskFile(
             target=path,
             uid=_parse_id("UID", file_target.UID),
             gid=_parse_id("GID", file_target.GID),
-            mode=file_target.Mode & _MODE_MASK,
+            mode=(file_target.Mode or zero_mode) & _MODE_MASK,
             content=_expand(content, inputs),
         )
         for file_target, path, content in unexpanded_files

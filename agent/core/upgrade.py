@@ -11,7 +11,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec import Struct
 
 from api.formats import MIN_RELEASE_BY_SCHEMA
-from api.types.services import Service
 
 
 class StoredFile(Struct, frozen=True):
@@ -124,29 +123,6 @@ def check_tls(
             '"tlsverify": false will switch TLS on: remove it to keep plain TCP, or set "tls".',
             is_blocker=True,
         )
-
-
-def check_file_modes(running_version: str, services: Iterable[Service]) -> Iterator[UpgradeFinding]:
-    """Warn about services with a secret or config of mode 0, which meant 0444 before 0.3.0."""
-    if running_version not in (MIN_RELEASE_BY_SCHEMA[1], MIN_RELEASE_BY_SCHEMA[2]):
-        return
-    names = [service.Spec.Name for service in services if _has_file_of_mode_zero(service)]
-    if names:
-        yield UpgradeFinding(
-            f"New tasks of {', '.join(sorted(names))} will get a secret or config with mode 0, as "
-            "with Docker, instead of 0444. Set the mode now if they do not run as root."
-        )
-
-
-def _has_file_of_mode_zero(service: Service) -> bool:
-    spec = service.Spec.TaskTemplate.ContainerSpec
-    if spec is None:
-        return False
-    files = [
-        *(reference.File for reference in spec.Secrets),
-        *(reference.File for reference in spec.Configs),
-    ]
-    return any(file is not None and file.Mode == 0 for file in files)
 
 
 def check_unavailable_manager(*, is_locked: bool, is_downgrade: bool) -> UpgradeFinding:

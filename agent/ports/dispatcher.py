@@ -57,6 +57,7 @@ class SessionMessage:
     has_access_policy: bool = False
     reconnect_window_s: float = 0.0  # agents spread their return over this time
     successor_address: str = ""  # of the manager that is likely to lead next
+    compatibility_level: str = ""  # "" from a manager before 0.4.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,6 +23,7 @@ from agent.swarm.networks import (
 )
 from api.access.unrestricted import UNRESTRICTED
 from api.errors import NotFound
+from api.filters import to_prune_filters
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.lists import describe_list, parse_page, respond_with_page
 from api.http.openapi import describe
@@ -34,7 +35,7 @@ from api.types.networks import Network, NetworkCreateRequest
 from api.versions import get_api_version
 from engine.containers.in_use import networks_in_use
 from engine.overlay.doctor import diagnose
-from engine.routes.envs import Containers
+from engine.routes.envs import Containers, get_compatibility_level
 
 router = Router()
 
@@ -80,14 +81,19 @@ async def create_network(
     """Create a network of the node or, on a manager, of the cluster."""
     if get_api_version(request) < _ENABLE_IPV4_SINCE:
         spec = replace(spec, EnableIPv4=None)
-    return JsonResponse(await create_node_network(_share_audit(env, request), spec), status=201)
+    level = get_compatibility_level(request)
+    created = await create_node_network(_share_audit(env, request), spec, level)
+    return JsonResponse(created, status=201)
 
 
 @router.post("/networks/prune")
-async def prune_networks(env: Networks, engine: Containers, query: Form) -> JsonResponse:
+async def prune_networks(
+    request: Request, env: Networks, engine: Containers, query: Form
+) -> JsonResponse:
     """Remove unused networks."""
     in_use = set(networks_in_use(engine.store))
-    return JsonResponse(await prune_node_networks(env, query.filters(), in_use))
+    filters = to_prune_filters(query.filters(), get_compatibility_level(request))
+    return JsonResponse(await prune_node_networks(env, filters, in_use))
 
 
 @router.get("/skep/networks/differences", openapi_extra=describe(list[str]))

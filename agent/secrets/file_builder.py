@@ -9,6 +9,7 @@ from agent.core.assignments import Assignments
 from agent.core.task_files import TaskFile, build_task_files
 from agent.core.task_to_container import TemplateNodeInfo
 from agent.secrets.credentials import TaskCredentials
+from api.compatibility import CompatibilityLevel
 from api.types.assignments import AssignedTask
 from process.notifier import Notifier
 
@@ -24,7 +25,9 @@ class TaskFileBuilder:
         node: Callable[[], TemplateNodeInfo],
         credentials: TaskCredentials,
         on_resolved: Callable[[str], None],
+        get_level: Callable[[], CompatibilityLevel],
     ) -> None:
+        self._get_level = get_level
         self._node = node
         self._credentials = credentials
         self._on_resolved = on_resolved
@@ -51,7 +54,7 @@ class TaskFileBuilder:
         assignments, node = self._assignments, self._node()
         secrets = await self._credentials.resolve(task, node, assignments.secrets)
         self._on_resolved(task.ID)
-        return build_task_files(task, node, secrets, assignments.configs)
+        return build_task_files(task, node, secrets, assignments.configs, self._get_level())
 
 
 def has_files(task: AssignedTask) -> bool:

@@ -6,6 +6,7 @@ created it. The first startup after an upgrade detects that release, and writes 
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -14,6 +15,9 @@ import msgspec
 import structlog
 
 from agent.core.claim import REMAPPED_ROOT_NAME
+from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
+from api.errors import Internal
+from engine.settings import LiveSettings, Settings
 from process.atomic_files import replace_file
 
 log = structlog.get_logger(__name__)
@@ -26,13 +30,17 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
 
     allows_anonymous_tls:      `tls` without a CA file accepts every client, as in 0.1.0.
     has_exact_registry_ports:  an insecure registry without a port means only 443, as in 0.2.0.
+    compatibility_level:       the node's, or its swarm's. A file of 0.3.0 lacks it.
     """
 
     allows_anonymous_tls: bool = False
     has_exact_registry_ports: bool = False
+    compatibility_level: CompatibilityLevel = CompatibilityLevel.V0_3
 
 
-_STRICT_ORIGIN: Final = Origin(has_exact_registry_ports=True)
+_STRICT_ORIGIN: Final = Origin(
+    has_exact_registry_ports=True, compatibility_level=CompatibilityLevel.V0_2
+)
 
 
 def read_origin(data_root: Path) -> Origin:
@@ -45,7 +53,9 @@ def read_origin(data_root: Path) -> Origin:
         if any((root / "build").exists() for root in roots):  # 0.2.0 always creates this directory
             return _STRICT_ORIGIN
         # An engine-id file without that directory means that 0.1.0 created the data root.
-        return Origin(allows_anonymous_tls=any((root / "engine-id").exists() for root in roots))
+        if any((root / "engine-id").exists() for root in roots):
+            return Origin(allows_anonymous_tls=True, compatibility_level=CompatibilityLevel.V0_2)
+        return Origin(compatibility_level=NEWEST_LEVEL)
     except (OSError, msgspec.MsgspecError):
         return _STRICT_ORIGIN
 
@@ -58,6 +68,39 @@ def write_origin(data_root: Path, origin: Origin) -> None:
             replace_file(path, content)
     except OSError as error:
         log.warning("daemon.origin_not_recorded", path=str(path), error=error.strerror)
+
+
+def read_default_level() -> CompatibilityLevel:
+    """Return the compatibility level in the default data root."""
+    return read_origin(Settings().data_root).compatibility_level
+
+
+async def set_node_level(settings: LiveSettings, level: CompatibilityLevel) -> None:
+    """Store the node's compatibility level, and then apply it. Errors: Internal."""
+    data_root = settings.current.data_root
+
+    def write() -> None:
+        origin = msgspec.structs.replace(read_origin(data_root), compatibility_level=level)
+        replace_file(data_root / _FILE, msgspec.json.encode(origin))
+
+    try:
+        await asyncio.to_thread(write)
+    except OSError as error:
+        raise Internal(f"cannot write {data_root / _FILE}: {error.strerror}") from error
+    settings.compatibility_level = level
+
+
+async def follow_cluster_level(settings: LiveSettings, name: str) -> None:
+    """Take the level that a manager sent. An older manager sends none, a newer an unknown one."""
+    if not name:
+        return
+    level = CompatibilityLevel(name) if name in [*CompatibilityLevel] else NEWEST_LEVEL
+    if level is not settings.compatibility_level:
+        try:
+            await set_node_level(settings, level)
+        except Internal as error:  # the managers send it again after a restart
+            settings.compatibility_level = level
+            log.warning("daemon.origin_not_recorded", error=error.message)
 
 
 def _list_remapped_roots(data_root: Path) -> list[Path]:

@@ -19,6 +19,7 @@ from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error, 
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from api.access.principal import Principal
 from api.access.unrestricted import UNRESTRICTED
+from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from api.errors import Forbidden, NoSuchNetwork, Overloaded, SkepError
 from api.filters import Filters, passes_label_filters
 from api.http.principals import build_principal_headers
@@ -157,7 +158,7 @@ async def inspect_node_network(
 
 
 async def create_node_network(
-    env: NodeNetworksEnv, request: NetworkCreateRequest
+    env: NodeNetworksEnv, request: NetworkCreateRequest, level: CompatibilityLevel = NEWEST_LEVEL
 ) -> NetworkCreateResponse:
     """Create a local network, or a swarm-scoped network through the local manager.
 
@@ -168,7 +169,7 @@ async def create_node_network(
         owner = env.guard.choose_owner(request) if env.guard else ""
         if await _has_swarm_network(dataclasses.replace(env, principal=None), request.Name):
             raise NetworkExists(request.Name)
-        warning = check_network_labels(request)
+        warning = check_network_labels(request, level)
         created = await create(env.engine, request, owner)
         return replace(created, Warning="; ".join(filter(None, (created.Warning, warning))))
     if request.Scope == LOCAL:

@@ -79,6 +79,7 @@ class NodeEnv:
     usage: UsageSampler
     access: AccessSync
     set_trust_policy: Callable[[bytes], Awaitable[None]]
+    follow_compatibility_level: Callable[[str], Awaitable[None]]
 
 
 class SwarmNode:
@@ -374,6 +375,7 @@ class SwarmNode:
         # This comes first: the node must not count as joined while it enforces no policy.
         await self._env.access.set_enabled(is_enabled=message.has_access_policy)
         await self._env.set_trust_policy(message.trust_policy)
+        await self._env.follow_compatibility_level(message.compatibility_level)
         self._has_session = True
         self._membership_error = ""
         certificates = self._env.certificates

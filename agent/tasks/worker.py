@@ -42,6 +42,7 @@ from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter
 from agent.tasks.runner import RuntimeController, TaskRunner
 from api.change_mode import is_reloadable
+from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from api.errors import SkepError, Unsupported
 from api.types.assignments import AssignedTask
 from api.types.cluster_networks import ClusterNetwork
@@ -82,6 +83,7 @@ class WorkerEnv:
     node: Callable[[], TemplateNodeInfo]
     networks: OverlaySync
     get_allowed_privileges: Callable[[], Collection[str]] = tuple
+    get_compatibility_level: Callable[[], CompatibilityLevel] = lambda: NEWEST_LEVEL
     volumes: LazyNodeVolumes | None = None
     add_plugin_task: Callable[[AssignedTask], RuntimeController] | None = None
 
@@ -106,7 +108,9 @@ class TaskWorker:
         self._credentials = TaskCredentials(
             env.credential_files, env.clock, env.random, self._on_notice
         )
-        self._file_builder = TaskFileBuilder(env.node, self._credentials, self._on_resolved)
+        self._file_builder = TaskFileBuilder(
+            env.node, self._credentials, self._on_resolved, env.get_compatibility_level
+        )
         self._controller_env = ControllerEnv(
             executor=env.executor,
             files=env.files,

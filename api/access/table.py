@@ -44,6 +44,10 @@ SKEP_OPERATIONS: Final = (
 
     Operation("ClusterOverview", "GET /cluster/overview", "inspect", "cluster", LEADER_IF_REACHABLE, reach=FILTERED),
     Operation("ClusterStatus", "GET /cluster/status", "inspect", "cluster", MANAGER_LOCAL, reach=SHARED),
+    Operation("CompatibilityInspect", "GET /cluster/compatibility", "inspect", "cluster", MANAGER_LOCAL, reach=SELF),
+    Operation("CompatibilityUpdate", "POST /cluster/compatibility", "update", "cluster", LEADER),
+    Operation("NodeCompatibilityInspect", "GET /skep/compatibility", "inspect", "system", DAEMON, reach=SELF),
+    Operation("NodeCompatibilityUpdate", "POST /skep/compatibility", "update", "cluster", DAEMON),
     Operation("ClusterEvents", "GET /cluster/events", "watch", "cluster", MANAGER_LOCAL, STREAM),
     Operation("ClusterEventStream", "GET /cluster/event-stream", "watch", "cluster", MANAGER, STREAM, reach=FILTERED),
     Operation("ContainerEventBatches", "GET /skep/events", "watch", "system", EVERY_NODE, STREAM, reach=FILTERED),

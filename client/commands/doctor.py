@@ -9,12 +9,14 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
+from api.compatibility import DOCTOR_EXPIRY
 from api.errors import SkepError
 from api.types.gateway_status import GatewayStatus
 from api.types.overview import Overview
 from client.command import Command
 from client.command_table import import_node_module
 from client.connection.api_client import ApiClient, ErrorResponse, connect
+from client.connection.compatibility import is_withheld
 from client.core.diagnosis import (
     ClusterStatusView,
     SystemInfoView,
@@ -24,7 +26,7 @@ from client.core.diagnosis import (
 )
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
-from client.output.terminal import colored, print_lines, print_warning
+from client.output.terminal import colored, print_lines, print_warning, print_warnings
 
 
 class DoctorReport(Struct, frozen=True):
@@ -90,10 +92,14 @@ def _diagnose_gateway(api: ApiClient) -> list[str]:
 
 def _diagnose_secrets(api: ApiClient) -> list[str]:
     try:
-        return diagnose_secrets(api.get("/cluster/overview", Overview))
+        problems = diagnose_secrets(api.get("/cluster/overview", Overview))
     except ErrorResponse as error:
         # A manager of an older version has no overview.
         return [] if error.http_status == 404 else [f"secrets: {error.message}"]
+    if problems and is_withheld(api, DOCTOR_EXPIRY):
+        print_warnings(problems)
+        return []
+    return problems
 
 
 def _diagnose_networks(api: ApiClient) -> list[str]:

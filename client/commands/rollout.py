@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 
+from api.compatibility import HISTORIES, ROLLOUT_STATUS
 from api.types.rollouts import RolloutResult, RolloutStatus
 from client.command import Command
 from client.commands.rollout_format import format_metrics, format_result, format_summary
@@ -11,10 +12,12 @@ from client.commands.rollout_watch import (
     NO_LEADER_MESSAGE,
     add_wait_flags,
     is_waiting,
+    print_status_lines,
     watch_rollout,
 )
 from client.commands.service import add_service_argument, print_revisions
 from client.connection.api_client import api_path, connect
+from client.connection.compatibility import is_withheld
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, format_items, print_listing, print_object
 from client.output.terminal import Color, colored, print_lines, print_warning
@@ -59,6 +62,9 @@ def _show_status(args: argparse.Namespace) -> int:
     api = connect(args)
     if args.json:
         args.format = "json"
+    has_new_flags = args.format or args.quiet or args.until_paused or args.timeout is not None
+    if not has_new_flags and is_withheld(api, ROLLOUT_STATUS):
+        return print_status_lines(api, args.service, should_watch=args.watch)
     if is_waiting(args) or args.until_paused:
         return watch_rollout(api, args)
     status = api.get(api_path("services", args.service, "rollout"), RolloutStatus)
@@ -82,6 +88,8 @@ def _show_history(args: argparse.Namespace) -> int:
     api = connect(args)
     if not (args.json or args.format or args.quiet):
         print_revisions(api, args)
+        if is_withheld(api, HISTORIES):
+            return ExitCode.OK
     results = api.get(api_path("services", args.service, "rollouts"), list[RolloutResult])
     if args.json:
         print_lines(format_items("json", [results]))

@@ -19,9 +19,12 @@ def format_summary(status: RolloutStatus) -> str:
     if status.IsOutdated:
         return f"the last update started no rollout; before it: {status.Message}"
     notification = f"; notification {status.NotificationError}" if status.NotificationError else ""
-    return (
-        f"{status.Message}; running: {status.StableTasks} old, {status.NewTasks} new{notification}"
-    )
+    return format_state(status) + notification
+
+
+def format_state(status: RolloutStatus) -> str:
+    """Return a rollout's state, and the numbers of its tasks."""
+    return f"{status.Message}; running: {status.StableTasks} old, {status.NewTasks} new"
 
 
 def format_metrics(sides: Sequence[RolloutSide], checks: Sequence[RolloutCheck]) -> Iterator[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import time
 from collections.abc import Mapping
 from functools import partial
 
@@ -10,13 +11,15 @@ from api.errors import SkepError, Unavailable
 from api.types.rollouts import RolloutStatus
 from api.types.services import Service, UpdateState, UpdateStatus
 from api.types.tasks import Task, TaskState
-from client.commands.rollout_format import format_metrics, format_summary
+from client.commands.rollout_format import format_metrics, format_state, format_summary
 from client.connection.api_client import ApiClient, ErrorResponse, api_path
 from client.exit_codes import ExitCode
 from client.output.progress import Progress
+from client.output.terminal import print_lines, print_warning
 from client.waiting import add_timeout_flag, wait
 
 NO_LEADER_MESSAGE = "the swarm does not have a leader"
+_LINE_POLL_S = 1.0
 _IN_PROGRESS_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 _UPDATE_FAILURES: Mapping[str, ExitCode] = {
     UpdateState.PAUSED: ExitCode.HALTED,
@@ -43,6 +46,22 @@ def is_waiting(args: argparse.Namespace) -> bool:
 def watch_rollout(api: ApiClient, args: argparse.Namespace) -> ExitCode:
     """Show the progress of the update of `args.service`, and return its result."""
     return wait(args, _RolloutWatch(api, args).poll, on_timeout="the update continues")
+
+
+def print_status_lines(api: ApiClient, service: str, *, should_watch: bool) -> ExitCode:
+    """Print a rollout's state as 0.2.0 did: one line, and with a watch one for each change."""
+    last_line = ""
+    while True:
+        status = api.get(api_path("services", service, "rollout"), RolloutStatus)
+        if (line := format_state(status)) != last_line:
+            if status.IsStale:
+                print_warning(f"{NO_LEADER_MESSAGE}; this is the last known state")
+            print_lines([last_line := line])
+        if not should_watch or status.State == "completed":
+            return ExitCode.OK
+        if status.State == "aborted":
+            return ExitCode.FAILED
+        time.sleep(_LINE_POLL_S)
 
 
 def watch_rollback(api: ApiClient, args: argparse.Namespace) -> ExitCode:

@@ -7,6 +7,9 @@ import sys
 from functools import partial
 from pathlib import Path
 
+from msgspec.structs import replace
+
+from api.compatibility import ROTATION_WAITS
 from api.errors import InvalidArgument
 from api.types.contents import (
     ContentVersion,
@@ -19,6 +22,7 @@ from api.types.contents import (
 from client.command import Command
 from client.commands.rotation_watch import WAIT_HELP, add_wait_flags, watch_rotation
 from client.connection.api_client import ApiClient, api_path, connect
+from client.connection.compatibility import is_withheld
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
 from client.output.terminal import print_lines, print_warning
@@ -48,6 +52,9 @@ def _add_rotate_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
         help="the new content; - for standard input",
     )
     parser.add_argument(
+        "--wait", action="store_true", help="wait for the services at any compatibility level"
+    )
+    parser.add_argument(
         "--dry-run", action="store_true", help="validate, and show the effects; change nothing"
     )
     parser.add_argument(
@@ -73,6 +80,10 @@ def _rotate(kind: str, args: argparse.Namespace) -> int:
     if args.expires and not result.Version:
         print_warning("--expires was ignored, because the leader runs a release before 0.3.0")
     outcome = "already has this content" if result.Unchanged else "has a new version"
+    if not args.wait and args.timeout is None and is_withheld(api, ROTATION_WAITS):
+        args.detach = True
+        if not args.format:  # scripts read the one line of the standard output
+            result = replace(result, Jobs=[], Warnings=[*result.Warnings, *_describe_jobs(result)])
     return _finish(api, args, kind, result, outcome)
 
 
@@ -109,9 +120,7 @@ def _finish(
 ) -> int:
     """Print the services that get the version, and wait for them."""
     lines = [f"{args.name} {outcome}; it goes to {', '.join(result.Services) or 'no service'}."]
-    lines += (
-        f"The job {job} does not run again; its next tasks get this version." for job in result.Jobs
-    )
+    lines += _describe_jobs(result)
     if args.quiet:
         print_lines(result.Services)
     else:
@@ -119,6 +128,12 @@ def _finish(
     for warning in result.Warnings:
         print_warning(warning)
     return watch_rotation(api, args, kind, result)
+
+
+def _describe_jobs(result: RotateResponse) -> list[str]:
+    return [
+        f"The job {job} does not run again; its next tasks get this version." for job in result.Jobs
+    ]
 
 
 def _print_plan(args: argparse.Namespace, plan: RotationPlan) -> None:

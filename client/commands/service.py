@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Sequence
-from functools import partial
 from itertools import pairwise
 
+from api.compatibility import HISTORIES
 from api.types.revisions import ServiceRevision
 from api.types.services import ServiceUpdateResponse
 from client.command import Command
 from client.commands.rollout_watch import add_wait_flags, is_waiting, watch_rollback
 from client.connection.api_client import ApiClient, api_path, connect
+from client.connection.compatibility import is_withheld
 from client.core.spec_changes import describe_changes
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, format_items, print_listing
@@ -36,8 +37,14 @@ def print_revisions(api: ApiClient, args: argparse.Namespace) -> None:
         revision.Number: describe_changes(previous.Spec, revision.Spec)
         for revision, previous in pairwise(revisions)
     }
-    format_row = partial(_format_row, changes)
-    print_listing(args, revisions, _HEADINGS, format_row, key=lambda revision: str(revision.Number))
+    headings = _HEADINGS[:-1] if is_withheld(api, HISTORIES) else _HEADINGS
+    print_listing(
+        args,
+        revisions,
+        headings,
+        lambda revision: _format_row(changes, revision)[: len(headings)],
+        key=lambda revision: str(revision.Number),
+    )
 
 
 def _format_row(changes: dict[int, list[str]], revision: ServiceRevision) -> Sequence[str]:

@@ -12,7 +12,7 @@ import argparse
 import os
 from pathlib import Path
 
-from api.errors import InvalidArgument
+from api.errors import InvalidArgument, SkepError
 from client.command import UsageError
 from client.core.endpoint import DEFAULT_SOCKET, Endpoint, TlsFiles, parse_endpoint
 from client.docker_config import (
@@ -54,6 +54,16 @@ def choose_context(args: argparse.Namespace) -> str:
         or read_config(get_config_dir(args)).current_context
         or DEFAULT_CONTEXT
     )
+
+
+def uses_current_context(args: argparse.Namespace) -> bool:
+    """Return whether Docker's settings choose a context, and the command line does not."""
+    if args.context or args.docker_config:
+        return False
+    try:
+        return choose_context(args) != DEFAULT_CONTEXT
+    except SkepError:  # a damaged config.json
+        return True
 
 
 def read_context_endpoint(config_dir: Path, name: str) -> Endpoint:

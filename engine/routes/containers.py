@@ -12,6 +12,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from api.errors import InvalidArgument
+from api.filters import to_prune_filters
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body, while_connected
 from api.http.query import Arguments, Form, Query
 from api.http.routing import Router
@@ -42,7 +43,7 @@ from engine.core.containers.create_versions import (
     RECURSIVE_READ_ONLY_SINCE,
     upgrade_request,
 )
-from engine.routes.envs import Containers
+from engine.routes.envs import Containers, get_compatibility_level
 from engine.routes.guards import get_guard, get_stacks
 
 router = Router()
@@ -109,7 +110,8 @@ async def create_container(
 async def prune_containers(request: Request, query: Form, env: Containers) -> Response:
     """Remove all stopped containers."""
     stacks = get_stacks(request, "delete", "container")
-    response: ContainerPruneResponse = await prune(env, query.filters(), stacks)
+    filters = to_prune_filters(query.filters(), get_compatibility_level(request))
+    response: ContainerPruneResponse = await prune(env, filters, stacks)
     return JsonResponse(response)
 
 

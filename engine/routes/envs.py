@@ -9,6 +9,7 @@ from starlette.requests import Request
 
 from api.access.request import AccessRequest
 from api.access.unrestricted import UNRESTRICTED
+from api.compatibility import CompatibilityLevel
 from api.http.principals import get_access_request
 from api.http.routing import Depends
 from engine.builder.buildkit.lazy_server import LazyBuildServer
@@ -43,6 +44,12 @@ def get_user(request: Request) -> str:
     """Return the client's name in grants; "" for local root, and without a policy."""
     checked = get_access_request(request.scope)
     return "" if checked is None else checked.user
+
+
+def get_compatibility_level(request: Request) -> CompatibilityLevel:
+    """Return the node's compatibility level."""
+    env: ContainersEnv = request.app.state.containers_env
+    return env.settings.compatibility_level
 
 
 def restrict_build_env(env: BuildEnv, checked: AccessRequest | None) -> BuildEnv:

@@ -11,7 +11,7 @@ from starlette.responses import Response
 
 from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument, PermissionDenied, SkepError
-from api.filters import Filters
+from api.filters import Filters, to_prune_filters
 from api.go_json import decode_like_go
 from api.http.bodies import (
     EmptyResponse,
@@ -43,7 +43,7 @@ from engine.images.remove import remove
 from engine.images.save import save
 from engine.images.search import search
 from engine.images.tag import tag
-from engine.routes.envs import Containers, Images
+from engine.routes.envs import Containers, Images, get_compatibility_level
 from engine.routes.progress import ProgressFeed, stream_progress
 from engine.trust.enforcer import TrustEnforcer
 from process.lazy_imports import lazy_imports
@@ -195,9 +195,10 @@ async def search_images(request: Request, env: Images, query: Query) -> JsonResp
 
 
 @router.post("/images/prune")
-async def prune_images(env: Images, query: Form) -> JsonResponse:
+async def prune_images(request: Request, env: Images, query: Form) -> JsonResponse:
     """Remove unused images."""
-    return JsonResponse(await prune(env, query.filters()))
+    filters = to_prune_filters(query.filters(), get_compatibility_level(request))
+    return JsonResponse(await prune(env, filters))
 
 
 @router.get("/images/{name:path}/get")

@@ -10,6 +10,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from api.errors import NotFound, Unavailable
+from api.filters import to_prune_filters
 from api.http.bodies import EmptyResponse, JsonResponse, body, read_body
 from api.http.query import Form, Query
 from api.http.routing import Router
@@ -17,7 +18,7 @@ from api.label_log import check_and_log_labels
 from api.labels import LabelScope
 from api.types.volumes import VolumeCreateRequest
 from api.versions import get_api_version
-from engine.routes.envs import Volumes
+from engine.routes.envs import Volumes, get_compatibility_level
 from engine.routes.guards import get_stacks, get_volume_guard
 from engine.volumes.create import create
 from engine.volumes.inspect import discover, inspect, to_api
@@ -75,7 +76,9 @@ async def create_volume(
     """Create a volume, or return the existing volume with that name."""
     if request.ClusterVolumeSpec is not None:
         return await (await _require_cluster(http)).forward("create", msgspec.json.encode(request))
-    check_and_log_labels(request.Labels or {}, LabelScope.VOLUME)
+    check_and_log_labels(
+        request.Labels or {}, LabelScope.VOLUME, level=get_compatibility_level(http)
+    )
     guard = get_volume_guard(http)
     record = await create(
         env,
@@ -94,9 +97,8 @@ async def prune_volumes(request: Request, env: Volumes, query: Form) -> JsonResp
     """Remove unused volumes; since API 1.42, only anonymous volumes by default."""
     all_by_default = get_api_version(request) < _PRUNE_ANONYMOUS_ONLY_SINCE
     stacks = get_stacks(request, "delete", "volume")
-    return JsonResponse(
-        await prune(env, query.filters(), all_by_default=all_by_default, stacks=stacks)
-    )
+    filters = to_prune_filters(query.filters(), get_compatibility_level(request))
+    return JsonResponse(await prune(env, filters, all_by_default=all_by_default, stacks=stacks))
 
 
 @router.get("/volumes/{name:path}")

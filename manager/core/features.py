@@ -76,6 +76,9 @@ EXPIRING_JOIN_TOKENS: Final = Feature(
     name="join tokens that expire", schema=3, label="skep.join-token", spec_types=(SwarmSpec,)
 )
 NODE_LOCAL_DRIVERS: Final = Feature(name="swarm networks other than overlays", schema=3)
+COMPATIBILITY_LEVELS: Final = Feature(
+    name="compatibility levels", schema=4, routes=("/cluster/compatibility",)
+)
 _ROTATION_BY_SOURCE: Final = Feature(name="rotations without a file", schema=3)
 
 FEATURES: Final = (
@@ -185,6 +188,7 @@ FEATURES: Final = (
         label="skep.rollout.strategy",
         is_used=policy.is_global_rollout,
     ),
+    COMPATIBILITY_LEVELS,
 )
 
 

@@ -14,6 +14,7 @@ from api.ids import new_object_id
 from api.types.usage import UsageReport
 from api.wire_version import supported_version
 from manager.access.core.state import get_access_policy
+from manager.core.compatibility import get_level
 from manager.core.dispatcher.node_status import (
     Registration,
     mark_paused,
@@ -254,7 +255,9 @@ class AgentSessions:
         cluster = _get_cluster_or_default(view)
         managers = view.nodes.by(membership="manager")
         has_policy = get_access_policy(view) is not None
+        level = get_level(view)
         cache_key = [
+            level,
             cluster.meta.version_index,
             has_policy,
             self._reconnect_window_s,
@@ -272,6 +275,7 @@ class AgentSessions:
                     has_access_policy=has_policy,
                     reconnect_window_s=self._reconnect_window_s,
                     heartbeat_period_s=self.period_s,
+                    compatibility_level=level,
                 ),
             )
         _, info = self._cluster_info_cache

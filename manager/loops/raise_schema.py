@@ -11,9 +11,9 @@ from functools import partial
 import structlog
 
 from api.errors import Unavailable
+from manager.core.compatibility import raise_schema_and_keep_level
 from manager.core.member import RaftMember
 from manager.core.store.migrate import SCHEMA
-from manager.core.store.transaction import Transaction
 from manager.ports.manager_status import StatusSource
 from manager.ports.members import RaftMembers
 from manager.store.replicated_store import ReplicatedStore
@@ -47,7 +47,7 @@ class SchemaLoop:
         while (current := self._store.view().schema) < self._newest:
             common_schema = await self._find_common_schema(current)
             if common_schema > current:
-                await self._store.update(partial(Transaction.raise_schema, schema=common_schema))
+                await self._store.update(partial(raise_schema_and_keep_level, schema=common_schema))
                 log.info("schema.raised", before=current, now=common_schema)
             else:
                 await self._clock.sleep(_POLL_S)

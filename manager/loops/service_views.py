@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from api.compatibility import DRAIN_ORDER
 from manager.access.core.placement import find_scope, restrict_nodes
 from manager.claims.core.labels import is_stateful
+from manager.core.compatibility import is_withheld
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
@@ -62,6 +64,7 @@ def build_service_view(
         aborted_ns=get_abort_time_ns(view, service),
         blocked_update=explain_blocked_update(view, service) if may_be_blocked else "",
         may_store_reloads=view.schema >= FIELDS[Task]["reload"],
+        drains_stop_first=is_withheld(view, DRAIN_ORDER),
         omitted=omitted,
     )
 

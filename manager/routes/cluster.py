@@ -1,16 +1,22 @@
-"""Routes under /cluster for `skep cluster`: status, backup and events. Not in Docker's API."""
+"""Routes under /cluster for `skep cluster`: status, compatibility, backup and events."""
 
 from __future__ import annotations
 
+from typing import Annotated
+
 from fastapi import APIRouter, Request
 
+from api.compatibility import Compatibility
 from api.http.bodies import JsonResponse, StreamResponse
 from api.http.openapi import describe
 from manager.cluster.backup import back_up
 from manager.cluster.events import stream_events
 from manager.cluster.status import ClusterStatus, get_cluster_status
+from manager.cluster.swarm.compatibility import set_level
+from manager.core.compatibility import get_level
 from manager.core.object_events import ObjectEvent
-from manager.routes.envs import Manager
+from manager.routes.arguments import body
+from manager.routes.envs import Cluster, Manager
 
 router = APIRouter()
 
@@ -21,6 +27,21 @@ KEY_HEADER = "Skep-Backup-Key"
 async def get_status(env: Manager) -> JsonResponse:
     """Return the Raft status of every manager, including unreachable managers."""
     return JsonResponse(await get_cluster_status(env))
+
+
+@router.get("/cluster/compatibility", openapi_extra=describe(Compatibility))
+async def get_compatibility(env: Cluster) -> JsonResponse:
+    """Show the cluster's compatibility level."""
+    return JsonResponse(Compatibility(get_level(env.store.view())))
+
+
+@router.post("/cluster/compatibility", openapi_extra=describe(Compatibility))
+async def post_compatibility(
+    env: Cluster, wanted: Annotated[Compatibility, body(Compatibility)]
+) -> JsonResponse:
+    """Set the cluster's compatibility level."""
+    await set_level(env, wanted.Level)
+    return JsonResponse(wanted)
 
 
 @router.get("/cluster/backup", openapi_extra=describe(bytes))

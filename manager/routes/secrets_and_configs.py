@@ -27,6 +27,7 @@ from manager.cluster.secrets_and_configs import (
     list_objects,
     remove_object,
 )
+from manager.core.compatibility import get_level
 from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
@@ -52,7 +53,7 @@ def _add_routes(kind: SecretOrConfigKind[Any], item_type: type[Any]) -> None:
     @router.post(f"{prefix}/create")
     async def post(env: Cluster, request: Request, spec: Any = spec_body) -> JsonResponse:
         """Create an object: 409 if its name is taken."""
-        check_and_log_labels(spec.Labels, LabelScope.SECRET)
+        check_and_log_labels(spec.Labels, LabelScope.SECRET, level=get_level(env.store.view()))
         if spec.Templating is not None and get_api_version(request) < _TEMPLATING_SINCE:
             raise InvalidArgument(
                 f"{resource} templating is not supported on the specified API version: "
@@ -79,7 +80,9 @@ def _add_routes(kind: SecretOrConfigKind[Any], item_type: type[Any]) -> None:
         """Update the labels. With automatic rotation enabled, new data creates a new version."""
         version = parse_object_version(resource, query)
         stored_labels = [old.spec.Labels for old in env.store.view().rows(kind.table).lookup(ref)]
-        check_and_log_labels(spec.Labels, LabelScope.SECRET, stored_labels)
+        check_and_log_labels(
+            spec.Labels, LabelScope.SECRET, stored_labels, level=get_level(env.store.view())
+        )
         await update_secret_or_config(env, kind, ref, version, spec, get_principal(request.scope))
         return EmptyResponse(200)
 

@@ -19,6 +19,7 @@ from api.types.objects import Annotations, Driver
 from api.types.volumes import VolumeListResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
+from manager.core.compatibility import get_level
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster, Manager
 from manager.routes.object_version import parse_object_version
@@ -54,7 +55,7 @@ async def post_volume(http: Request, env: Cluster) -> JsonResponse:
     """Create a cluster volume."""
     _require_administrator(env)
     request: ClusterVolumeCreateRequest = _decode_create(await read_body(http))
-    check_and_log_labels(request.Labels, LabelScope.VOLUME)
+    check_and_log_labels(request.Labels, LabelScope.VOLUME, level=get_level(env.store.view()))
     await load(plugin)
     volume = await operations.create_volume(
         env.store,

@@ -157,6 +157,7 @@ def _session_to_wire(info: SessionInfo) -> Iterator[SessionMessage]:
         session_id=info.session_id,
         heartbeat_period_ms=round(cluster_info.heartbeat_period_s * 1000),
         successor_address=cluster_info.successor_address,
+        compatibility_level=cluster_info.compatibility_level,
         managers=[_manager_to_wire(peer) for peer in cluster_info.managers],
         role=_ROLES[info.role],
         root_certificates=cluster_info.roots.encode(),

@@ -14,6 +14,7 @@ from api.types.stacks import StackDeployRequest
 from manager.cluster.configs import CONFIG
 from manager.cluster.networks.create import add_network, parse_network_request
 from manager.cluster.secrets import SECRET
+from manager.core.compatibility import get_level
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
 from manager.core.objects.secret import Secret
@@ -38,7 +39,9 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> None:
     for network in spec.Networks:
         with changeset.attempt("network", network.Name):
             labels = changeset.with_namespace(network.Labels)
-            network_spec, warning = parse_network_request(replace(network, Labels=labels))
+            network_spec, warning = parse_network_request(
+                replace(network, Labels=labels), get_level(changeset.tx)
+            )
             changeset.warn("network", network.Name, [warning])
             _put_network(changeset, network_spec)
     for secret in spec.Secrets:

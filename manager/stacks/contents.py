@@ -21,6 +21,7 @@ from manager.cluster.secrets_and_configs import (
     Spec,
     check_gateway_tls_use,
 )
+from manager.core.compatibility import get_level
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.stack import SavedContent
@@ -53,7 +54,9 @@ def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec)
     kind.check(spec)
     check_changed_labels(spec, {} if current is None else current.spec.Labels)
     stored_labels = [] if current is None else [current.spec.Labels]
-    warnings = check_labels(spec.Labels, LabelScope.SECRET, stored_labels)
+    warnings = check_labels(
+        spec.Labels, LabelScope.SECRET, stored_labels, level=get_level(changeset.tx)
+    )
     changeset.warn(kind.table.kind, spec.Name, warnings)
     is_same = current is not None and _has_same_content(current, spec)
     if current is not None and not changeset.owns(current.spec.Labels):

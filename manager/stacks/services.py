@@ -19,6 +19,7 @@ from manager.cluster.services.update import (
     store_update,
     with_new_spec,
 )
+from manager.core.compatibility import get_level
 from manager.core.dependencies import Condition, meets_condition
 from manager.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
 from manager.core.objects.rollout import RolloutState
@@ -47,7 +48,9 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     spec = replace(saved.spec, Labels=changeset.with_namespace(saved.spec.Labels))
     spec = normalize_spec(with_newest_contents(tx, spec))
     stored = [] if service is None else [*filter(None, (service.spec, service.previous_spec))]
-    changeset.warn("service", spec.Name, check_service_spec(spec, stored, tx.nodes))
+    changeset.warn(
+        "service", spec.Name, check_service_spec(spec, stored, tx.nodes, level=get_level(tx))
+    )
     if feature := find_missing_feature(WriteRequest("", spec, next(iter(stored), None)), tx.schema):
         raise FeatureUnavailable(feature)
     if service is None:

@@ -10,6 +10,7 @@ from pathlib import Path
 import structlog
 from msgspec.structs import replace
 
+from api.compatibility import NEWEST_LEVEL
 from api.ids import new_object_id
 from api.swarm_errors import SwarmLocked
 from manager.adapters.backup_file import AesGcmBackupCodec, BadBackup
@@ -28,6 +29,7 @@ from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.store.codec import FieldReader
 from manager.core.store.errors import UnreadableState
+from manager.core.store.migrate import SCHEMA
 from manager.core.store.query import View
 from manager.core.store.snapshot import decode_snapshot
 from manager.core.store.transaction import Transaction
@@ -100,7 +102,9 @@ async def _init_cluster(
 
     def create_initial_objects(tx: Transaction) -> None:
         if snapshot is None:
-            tx.clusters.create(cluster)
+            # With an older schema, the cluster would count as one of an older release.
+            tx.raise_schema(SCHEMA)
+            tx.clusters.create(replace(cluster, compatibility_level=NEWEST_LEVEL))
             add_network(tx, new_ingress_network())
         else:
             remove_former_managers(tx)

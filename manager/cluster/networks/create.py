@@ -6,6 +6,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from api.cluster_errors import NameConflict
+from api.compatibility import CompatibilityLevel
 from api.errors import Conflict, InvalidArgument
 from api.ids import new_object_id
 from api.labels import check_network_labels
@@ -15,6 +16,7 @@ from api.types.networks import IPAMConfig, NetworkCreateRequest, NetworkCreateRe
 from api.types.objects import Driver
 from manager.cluster.env import ClusterEnv
 from manager.core.allocator.networks import allocate_network, has_ipv4, record_last_allocated
+from manager.core.compatibility import get_level
 from manager.core.features import NODE_LOCAL_DRIVERS, FeatureUnavailable
 from manager.core.objects.network import Network
 from manager.core.store.transaction import Transaction
@@ -50,13 +52,15 @@ async def create_network(env: ClusterEnv, request: NetworkCreateRequest) -> Netw
     Errors:  InvalidSpec, InternalLabel, Ipv4Required, NetworkNameTaken, IngressExists;
              SubnetOverlaps, PoolsExhausted, VnisExhausted, VniTaken; FeatureUnavailable.
     """
-    spec, warning = parse_network_request(request)
+    spec, warning = parse_network_request(request, get_level(env.store.view()))
     network = Network(id=new_object_id(), spec=spec)
     await env.store.update(lambda tx: add_network(tx, network))
     return NetworkCreateResponse(Id=network.id, Warning=warning)
 
 
-def parse_network_request(request: NetworkCreateRequest) -> tuple[NetworkSpec, str]:
+def parse_network_request(
+    request: NetworkCreateRequest, level: CompatibilityLevel
+) -> tuple[NetworkSpec, str]:
     """Validate a create request; return its spec and a warning. Errors: as `create_network`."""
     spec = request_to_spec(request)
     check_network_spec(replace(spec, Scope=request.Scope))
@@ -67,7 +71,7 @@ def parse_network_request(request: NetworkCreateRequest) -> tuple[NetworkSpec, s
         )
     if request.EnableIPv4 is False and has_ipv4(spec):
         raise Ipv4Required
-    return spec, check_network_labels(request)
+    return spec, check_network_labels(request, level)
 
 
 def add_network(tx: Transaction, network: Network) -> None:

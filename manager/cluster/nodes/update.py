@@ -15,6 +15,7 @@ from api.types.nodes import NodeAvailability, NodeRole, NodeSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.cluster.versions import effective_version
+from manager.core.compatibility import get_level
 from manager.core.member import RaftMember, can_remove_member
 from manager.core.objects.node import Node
 from manager.core.store.additions import FIELDS
@@ -35,7 +36,9 @@ async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -
     spec = replace(spec, Role=spec.Role.lower(), Availability=spec.Availability.lower())
     check_node_spec(spec)
     stored_labels = [node.spec.Labels for node in env.store.view().nodes.lookup(ref)]
-    check_and_log_labels(spec.Labels, LabelScope.NODE, stored_labels)
+    check_and_log_labels(
+        spec.Labels, LabelScope.NODE, stored_labels, level=get_level(env.store.view())
+    )
     members = await env.members.list_from_leader()
 
     def change(tx: Transaction) -> None:

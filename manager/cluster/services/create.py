@@ -16,6 +16,7 @@ from manager.cluster.services.references import (
     list_mount_type_warnings,
     resolve_networks,
 )
+from manager.core.compatibility import get_level
 from manager.core.cron_schedule import parse_schedule
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
@@ -49,7 +50,9 @@ async def create_service(
     spec = normalize_spec(
         replace(spec, Name=spec.Name or f"service-{service_id[:_GENERATED_NAME_ID_LENGTH]}")
     )
-    warnings = check_service_spec(spec, nodes=env.store.view().nodes)
+    warnings = check_service_spec(
+        spec, nodes=env.store.view().nodes, level=get_level(env.store.view())
+    )
     check_content_rights(env, spec)
     image = await admit_image(env, ImageChange(spec, registry_auth))
     spec = image.pin(spec)

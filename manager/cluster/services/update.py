@@ -34,6 +34,7 @@ from manager.cluster.services.references import (
 )
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.versions import effective_version
+from manager.core.compatibility import get_level
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dependencies import check_cycles
 from manager.core.objects.owners import get_owner
@@ -83,7 +84,9 @@ async def update_service(
     sent = _restore_hidden_values(env, ref, version, spec)
     spec = normalize_spec(sent)
     matches = env.store.view().services.lookup(ref)
-    warnings = check_service_spec(spec, _list_stored_specs(matches), env.store.view().nodes)
+    warnings = check_service_spec(
+        spec, _list_stored_specs(matches), env.store.view().nodes, level=get_level(env.store.view())
+    )
     is_found = len(matches) == 1 and not matches[0].is_removed
     current = matches[0] if is_found else await find_current_service(env, ref)
     auth = _select_registry_auth(current, registry_auth)

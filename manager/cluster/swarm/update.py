@@ -18,6 +18,7 @@ from manager.cluster.ca.change import (
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.core.ca.token_expiry import check_ttl_label
+from manager.core.compatibility import get_level
 from manager.core.features import NOTIFICATIONS, FeatureUnavailable
 from manager.core.objects.cluster import Cluster
 from manager.core.secret_labels import check_named_secrets
@@ -51,7 +52,9 @@ async def update_swarm(
         raise StaleVersion
     new_spec = merge_spec(spec, cluster.spec)
     check_swarm_spec(new_spec)
-    check_and_log_labels(new_spec.Labels, LabelScope.SWARM, [cluster.spec.Labels])
+    check_and_log_labels(
+        new_spec.Labels, LabelScope.SWARM, [cluster.spec.Labels], level=get_level(env.store.view())
+    )
     check_acme_labels(env.store.view(), new_spec.Labels)
     check_identity_labels(new_spec.Labels, cluster.spec.Labels)
     check_ttl_label(new_spec.Labels, cluster.spec.Labels)

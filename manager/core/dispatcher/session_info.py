@@ -34,6 +34,7 @@ class ClusterSessionInfo(Struct, frozen=True):
     reconnect_window_s: float = 0.0
     heartbeat_period_s: float = 0.0
     successor_address: str = ""
+    compatibility_level: str = ""
 
 
 class SessionInfo(Struct, frozen=True):
@@ -54,6 +55,7 @@ def build_cluster_info(
     has_access_policy: bool = False,
     reconnect_window_s: float = 0.0,
     heartbeat_period_s: float = 0.0,
+    compatibility_level: str = "",
 ) -> ClusterSessionInfo:
     """Return the information for all nodes, from the cluster and its managers' nodes."""
     root = cluster.root
@@ -76,6 +78,7 @@ def build_cluster_info(
         reconnect_window_s=reconnect_window_s,
         heartbeat_period_s=heartbeat_period_s,
         successor_address=_find_successor_address(managers, leader_id),
+        compatibility_level=compatibility_level,
     )
 
 

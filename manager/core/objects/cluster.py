@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
+from api.compatibility import CompatibilityLevel
 from api.types.nodes import NodeRole
 from api.types.swarm import SwarmSpec
 from api.types.trust import TrustPolicy
@@ -91,6 +92,7 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
 
     removed_nodes:  maps the id of each removed node to the expiry time of its certificate, in ns.
     unlock_key:     unlocks a restarted manager if autolock (`AutoLockManagers`) is enabled.
+    compatibility_level:  None until schema 4; read it with `core/compatibility.py`.
     """
 
     spec: SwarmSpec = field(default_factory=SwarmSpec)
@@ -104,6 +106,7 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
     data_path_port: int = 4789
     last_allocated: LastAllocated = field(default=LastAllocated(), name="last_given")
     trust_policy: TrustPolicy | None = None
+    compatibility_level: CompatibilityLevel | None = None
 
     def __repr__(self) -> str:
         return f"Cluster(id={self.id!r}, meta={self.meta!r})"

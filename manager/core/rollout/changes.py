@@ -10,11 +10,13 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
+from api.compatibility import ROLLOUT_STATES
 from api.task_labels import has_same_tasks, with_task_labels
 from api.types.nodes import NodeAvailability
 from api.types.services import UpdateState, UpdateStatus
 from api.types.tasks import TaskState
 from manager.access.core.placement import restrict_nodes
+from manager.core.compatibility import is_withheld
 from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Analysis, Rollout, RolloutState
 from manager.core.objects.service import Service
@@ -283,7 +285,7 @@ def _publish_update_status(tx: Transaction, service: Service, rollout: Rollout) 
     now = to_api_time(tx.now_ns)
     started_at = before.StartedAt if before is not None and rollout.step else now
     status = UpdateStatus(
-        State=_to_update_state(rollout),
+        State=_to_update_state(tx, rollout),
         StartedAt=started_at,
         CompletedAt=now if rollout.is_finished else None,
         Message=describe(rollout),
@@ -291,16 +293,29 @@ def _publish_update_status(tx: Transaction, service: Service, rollout: Rollout) 
     tx.services.update(replace(service, update_status=status))
 
 
-def _to_update_state(rollout: Rollout) -> UpdateState:
+def refresh_update_states(tx: Transaction) -> None:
+    """Show the rollouts in progress as the cluster's compatibility level demands."""
+    for rollout in tx.rollouts:
+        service = tx.services.get(rollout.id)
+        if rollout.is_finished or service is None or service.update_status is None:
+            continue
+        status = replace(service.update_status, State=_to_update_state(tx, rollout))
+        if status != service.update_status:
+            tx.services.update(replace(service, update_status=status))
+
+
+def _to_update_state(tx: Transaction, rollout: Rollout) -> UpdateState:
     """Return the UpdateState that makes a waiting Docker CLI exit with the right code.
 
     The CLI fails only on `paused` and `rollback_paused`, and succeeds on `rollback_completed`.
     """
     if rollout.state is RolloutState.COMPLETED:
         return UpdateState.COMPLETED
+    has_old_states = is_withheld(tx, ROLLOUT_STATES)
     if rollout.state is RolloutState.ABORTED:
-        return UpdateState.ROLLBACK_PAUSED
-    return UpdateState.PAUSED if is_halted(rollout) else UpdateState.UPDATING
+        return UpdateState.ROLLBACK_COMPLETED if has_old_states else UpdateState.ROLLBACK_PAUSED
+    is_paused = rollout.state is RolloutState.PAUSED if has_old_states else is_halted(rollout)
+    return UpdateState.PAUSED if is_paused else UpdateState.UPDATING
 
 
 def is_latest_update(service: Service, rollout: Rollout) -> bool:

@@ -34,7 +34,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "notify_error": 3,
         "history": 3,
     },
-    Cluster: {"trust_policy": 3},
+    Cluster: {"trust_policy": 3, "compatibility_level": 4},
     RootCA: {"expiring_tokens": 3},
     JobRun: {"is_waiting": 2, "considered_ns": 2},
     Service: {"image_checks": 3, "scaling_decisions": 3, "owner": 3, "confinement": 3},

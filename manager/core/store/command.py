@@ -93,7 +93,7 @@ class CommandWriter:
     """
 
     def __init__(self, sequence: int, time_ns: int, schema: int) -> None:
-        self._schema = schema
+        self._schema = self._allowed_schema = schema
         self._sequence = sequence
         self._time_ns = time_ns
         self._writer = FieldWriter()
@@ -114,6 +114,10 @@ class CommandWriter:
     def shared(self) -> list[Raw]:
         """The shared values that changes refer to by position."""
         return self._writer.shared
+
+    def allow_schema(self, schema: int) -> None:
+        """Accept the fields of this schema from now on: the entry raises the state to it."""
+        self._allowed_schema = schema
 
     def mark(self) -> tuple[int, int, tuple[int, int]]:
         """Return the current position for `rollback_to`."""
@@ -143,7 +147,8 @@ class CommandWriter:
             else:
                 action, base = Action.CREATE, codec.blank
             values = codec.diff(base, new)
-            if self._schema < SCHEMA and compute_required_schema(table, values) > self._schema:
+            allowed = self._allowed_schema
+            if allowed < SCHEMA and compute_required_schema(table, values) > allowed:
                 raise NeedsNewerManagers(table.kind)
             own, shared_positions = self._writer.write(table, values)
             change = ObjectChange(action, table.kind, new.id, own, shared_positions)

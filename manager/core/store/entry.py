@@ -88,6 +88,7 @@ class EntryBuilder:
         transaction.begin()
         try:
             result = change(transaction)
+            self._writer.allow_schema(self._draft.schema)
             written = self._write()
         except BaseException:
             transaction.undo()

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from typing import TypeAlias
 
 from api import change_mode, host_labels, identity_labels, socket_labels
 from api.cluster_errors import InvalidSpec
+from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from api.labels import LabelScope, check_labels
 from api.types.services import ServiceSpec
 from manager.autoscale.core.admission import check_autoscaling
@@ -53,17 +55,32 @@ _VALIDATORS: Mapping[str, Callable[[ServiceSpec], object]] = {
 }
 
 
-def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> list[str]:
+# Checks of a label together with the rest of the spec. They may return warnings.
+_SpecCheck: TypeAlias = Callable[[ServiceSpec], list[str] | None]
+_SPEC_CHECKS: Sequence[_SpecCheck] = (
+    check_ingress_labels,
+    check_order_label,
+    check_address_label,
+    check_stateful_service,
+    check_reloadable,
+)
+
+
+def check_service_labels(
+    spec: ServiceSpec, stored: Sequence[ServiceSpec], level: CompatibilityLevel = NEWEST_LEVEL
+) -> list[str]:
     """Validate the labels of a service, and return warnings.
 
     An invalid label that is unchanged from a `stored` spec causes a warning instead of an error.
 
     Errors:  MistypedLabel, InvalidSpec.
     """
-    warnings = check_labels(spec.Labels, LabelScope.SERVICE, [old.Labels for old in stored])
+    warnings = check_labels(
+        spec.Labels, LabelScope.SERVICE, [old.Labels for old in stored], level=level
+    )
     # Do not warn about a container label that is also set on the service, where it takes effect.
     exempt = [spec.Labels, *map(_container_labels, stored)]
-    warnings += check_labels(_container_labels(spec), LabelScope.CONTAINER, exempt)
+    warnings += check_labels(_container_labels(spec), LabelScope.CONTAINER, exempt, level=level)
     if any(key.startswith(_SKEP_PREFIX) for key in spec.Labels):
         warnings += _check_feature_labels(spec, stored)
     return warnings
@@ -71,13 +88,11 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
 
 def _check_feature_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> list[str]:
     """Validate the features that labels turn on, and return warnings. Errors: InvalidSpec."""
-    check_ingress_labels(spec)
-    check_order_label(spec)
-    check_address_label(spec)
     validate_labels(spec.Labels, *(old.Labels for old in stored))
     parse_rollout_policy(spec)
-    check_stateful_service(spec)
-    warnings = [*check_variable_labels(spec, stored), *check_reloadable(spec)]
+    warnings = check_variable_labels(spec, stored)
+    for spec_check in _SPEC_CHECKS:
+        warnings += _check_unless_stored(spec_check, spec, stored)
     warnings += check_autoscaling(spec, stored)
     for prefix, check in _VALIDATORS.items():
         try:
@@ -92,6 +107,26 @@ def _check_feature_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> l
     if cron_schedule.has_seconds_field(spec):
         warnings.append(f"label {cron_schedule.LABEL} has six fields: the first is the second")
     return warnings
+
+
+def _check_unless_stored(
+    check: _SpecCheck, spec: ServiceSpec, stored: Sequence[ServiceSpec]
+) -> list[str]:
+    """Return a check's warnings, and its error too if a stored spec has the same fault."""
+    try:
+        return check(spec) or []
+    except InvalidSpec as error:
+        if not any(_find_fault(check, old) == error.reason for old in stored):
+            raise
+        return [error.reason]
+
+
+def _find_fault(check: _SpecCheck, spec: ServiceSpec) -> str:
+    try:
+        check(spec)
+    except InvalidSpec as error:
+        return error.reason
+    return ""
 
 
 def _container_labels(spec: ServiceSpec) -> Mapping[str, str]:

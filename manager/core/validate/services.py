@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
+from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from api.data_root import DOCKER_PATHS_PLUGIN, data_root_hint, has_counterpart
 from api.errors import InvalidArgument
 from api.templates.limits import Budget
@@ -24,7 +25,11 @@ from manager.core.validate.tasks import check_task_spec
 
 
 def check_service_spec(
-    spec: ServiceSpec, stored: Sequence[ServiceSpec] = (), nodes: Iterable[Node] = ()
+    spec: ServiceSpec,
+    stored: Sequence[ServiceSpec] = (),
+    nodes: Iterable[Node] = (),
+    *,
+    level: CompatibilityLevel = NEWEST_LEVEL,
 ) -> list[str]:
     """Reject a service that could never run; return warnings.
 
@@ -45,7 +50,7 @@ def check_service_spec(
         _check_update(spec.UpdateConfig)
     _check_update(spec.RollbackConfig)
     check_endpoint_spec(spec.EndpointSpec)
-    return [*check_service_labels(spec, stored), *_mount_warnings(spec, nodes)]
+    return [*check_service_labels(spec, stored, level), *_mount_warnings(spec, nodes)]
 
 
 def _mount_warnings(spec: ServiceSpec, nodes: Iterable[Node]) -> list[str]:

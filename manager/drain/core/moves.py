@@ -68,7 +68,9 @@ def _start_first(draft: ServiceDraft, tasks: list[Task]) -> Task | None:
         return None
     if new is not None:
         return old if has_no_node(draft, new) else None
-    if explain_stop_first(draft.service_for(old).spec, old.spec):
+    if explain_stop_first(
+        draft.service_for(old).spec, old.spec, needs_label=draft.view.drains_stop_first
+    ):
         return old
     retry_ns = tasks[-1].ended_ns + RETRY_DELAY_NS if tasks[-1].ended_ns else 0
     if draft.now_ns < retry_ns:

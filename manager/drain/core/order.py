@@ -19,15 +19,19 @@ from manager.core.validate.names import quoted
 LABEL: Final = "skep.drain.order"
 
 
-def explain_stop_first(spec: ServiceSpec, old: TaskSpec) -> str:
-    """Return why a task must stop before a task of `spec` replaces it; "" if they may overlap."""
+def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, needs_label: bool = False) -> str:
+    """Return why a task must stop before a task of `spec` replaces it; "" if they may overlap.
+
+    needs_label: the cluster's compatibility level lets tasks overlap only with the label.
+    """
     if is_stateful(spec):
         return "its slot is bound to a volume of this node"
     if volume := _find_written_source("volume", spec.TaskTemplate, old):
         return f"it writes to the volume {volume}"
     if (order := _get_order(spec)) is not None:
         return "" if order is UpdateOrder.START_FIRST else f"its label {LABEL} is {order}"
-    return _explain_default_order(spec, old)
+    reason = _explain_default_order(spec, old)
+    return reason or ("the cluster's compatibility level is 0.2.0" if needs_label else "")
 
 
 def _explain_default_order(spec: ServiceSpec, old: TaskSpec) -> str:

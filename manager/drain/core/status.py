@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from api.compatibility import DRAIN_ORDER
 from api.types.nodes import DrainState, DrainStatus, DrainTask, NodeAvailability
 from api.types.tasks import TaskState
+from manager.core.compatibility import is_withheld
 from manager.core.objects.node import Node, NodeDrain
 from manager.core.objects.task import Task
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_up
@@ -76,7 +78,10 @@ def _explain_stay(view: View, node: Node, task: Task) -> str:
     """Return why a task is still on a drained node."""
     service = view.services.get(task.service_id)
     is_replicated = bool(task.slot) and task.job_iteration is None
-    cause = explain_stop_first(service.spec, task.spec) if service and is_replicated else ""
+    cause = ""
+    if service and is_replicated:
+        needs_label = is_withheld(view, DRAIN_ORDER)
+        cause = explain_stop_first(service.spec, task.spec, needs_label=needs_label)
     if service is None or task.desired_state > TaskState.COMPLETE or not is_moving_tasks(node):
         return f"stopping first, because {cause}" if cause else "stopping"
     if task.job_iteration is not None:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from api.compatibility import TRAEFIK_DELAY
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
+from manager.core.compatibility import is_withheld
 from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.gateway.core.labels import http_settings
@@ -40,7 +42,8 @@ def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
     if task is None or service is None or task.desired_state <= TaskState.RUNNING:
         return DrainPolicy()
     settings = http_settings(service.spec.Labels)
-    delay_ns = 0 if service.is_removed else get_stop_delay_ns(service.spec)
+    has_default = not is_withheld(view, TRAEFIK_DELAY)
+    delay_ns = 0 if service.is_removed else get_stop_delay_ns(service.spec, has_default=has_default)
     return DrainPolicy(
         delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / _NS_PER_S,
         timeout_s=0 if settings is None else settings.drain_ns / _NS_PER_S,

@@ -21,7 +21,7 @@ _MAX_DELAY_NS: Final = 3600 * 10**9
 _MAX_LENGTH: Final = 100
 
 
-def get_stop_delay_ns(spec: ServiceSpec) -> int:
+def get_stop_delay_ns(spec: ServiceSpec, *, has_default: bool = True) -> int:
     """Return a stored service's stop delay, or the default if the label is absent or invalid."""
     try:
         delay_ns = parse_stop_delay(spec)
@@ -29,7 +29,7 @@ def get_stop_delay_ns(spec: ServiceSpec) -> int:
         delay_ns = None
     if delay_ns is not None:
         return delay_ns
-    traefik = traefik_labels(spec.Labels)
+    traefik = traefik_labels(spec.Labels) if has_default else None
     return _TRAEFIK_DELAY_NS if traefik is not None and traefik.routes_to_tasks else 0
 
 

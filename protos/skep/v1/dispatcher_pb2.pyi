@@ -75,7 +75,7 @@ class SessionRequest(_message.Message):
     def __init__(self, description: _Optional[_Union[ApiValue, _Mapping]] = ..., previous_session_id: _Optional[str] = ..., address: _Optional[str] = ..., manager_address: _Optional[str] = ..., data_path_address: _Optional[str] = ..., is_probe: _Optional[bool] = ...) -> None: ...
 
 class SessionMessage(_message.Message):
-    __slots__ = ("leader", "session_id", "heartbeat_period_ms", "managers", "role", "root_certificates", "renew_certificate", "availability", "trust_policy", "has_access_policy", "reconnect_window_ms", "successor_address")
+    __slots__ = ("leader", "session_id", "heartbeat_period_ms", "managers", "role", "root_certificates", "renew_certificate", "availability", "trust_policy", "has_access_policy", "reconnect_window_ms", "successor_address", "compatibility_level")
     LEADER_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
@@ -88,6 +88,7 @@ class SessionMessage(_message.Message):
     HAS_ACCESS_POLICY_FIELD_NUMBER: _ClassVar[int]
     RECONNECT_WINDOW_MS_FIELD_NUMBER: _ClassVar[int]
     SUCCESSOR_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    COMPATIBILITY_LEVEL_FIELD_NUMBER: _ClassVar[int]
     leader: Manager
     session_id: str
     heartbeat_period_ms: int
@@ -100,7 +101,8 @@ class SessionMessage(_message.Message):
     has_access_policy: bool
     reconnect_window_ms: int
     successor_address: str
-    def __init__(self, leader: _Optional[_Union[Manager, _Mapping]] = ..., session_id: _Optional[str] = ..., heartbeat_period_ms: _Optional[int] = ..., managers: _Optional[_Iterable[_Union[Manager, _Mapping]]] = ..., role: _Optional[_Union[NodeRole, str]] = ..., root_certificates: _Optional[bytes] = ..., renew_certificate: _Optional[bool] = ..., availability: _Optional[_Union[NodeAvailability, str]] = ..., trust_policy: _Optional[bytes] = ..., has_access_policy: _Optional[bool] = ..., reconnect_window_ms: _Optional[int] = ..., successor_address: _Optional[str] = ...) -> None: ...
+    compatibility_level: str
+    def __init__(self, leader: _Optional[_Union[Manager, _Mapping]] = ..., session_id: _Optional[str] = ..., heartbeat_period_ms: _Optional[int] = ..., managers: _Optional[_Iterable[_Union[Manager, _Mapping]]] = ..., role: _Optional[_Union[NodeRole, str]] = ..., root_certificates: _Optional[bytes] = ..., renew_certificate: _Optional[bool] = ..., availability: _Optional[_Union[NodeAvailability, str]] = ..., trust_policy: _Optional[bytes] = ..., has_access_policy: _Optional[bool] = ..., reconnect_window_ms: _Optional[int] = ..., successor_address: _Optional[str] = ..., compatibility_level: _Optional[str] = ...) -> None: ...
 
 class Manager(_message.Message):
     __slots__ = ("node_id", "address", "weight")

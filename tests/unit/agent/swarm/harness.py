@@ -94,6 +94,7 @@ class SwarmHarness:
                 usage=idle_sampler(FakeClock()),
                 access=AccessSync(AccessReplica()),
                 set_trust_policy=lambda _: asyncio.sleep(0),
+                follow_compatibility_level=lambda _: asyncio.sleep(0),
             ),
             state,
         )

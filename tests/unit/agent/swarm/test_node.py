@@ -67,6 +67,7 @@ class NodeHarness:
                 usage=idle_sampler(self.clock),
                 access=AccessSync(AccessReplica()),
                 set_trust_policy=lambda _: asyncio.sleep(0),
+                follow_compatibility_level=lambda _: asyncio.sleep(0),
             ),
             state,
         )

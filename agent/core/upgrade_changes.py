@@ -1,0 +1,121 @@
+"""The part of `skep upgrade --check` that names the changes of behaviour between releases."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from msgspec import Struct
+
+from agent.core.upgrade import UpgradeFinding
+from api import compatibility as changes
+from api.compatibility import CHANGES, NEWEST_LEVEL, BehaviorChange, CompatibilityLevel
+from api.labels import LabelScope, check_labels
+from api.types.services import Service, ServiceSpec
+from manager.core.features import WriteRequest, find_missing_feature
+from manager.drain.core.order import explain_stop_first
+from manager.gateway.core.stop_delay import get_stop_delay_ns
+
+_MAX_NAMES = 10
+_SCHEMA_OF_0_2 = 2
+
+
+class LevelInfo(Struct, frozen=True, kw_only=True):
+    """The compatibility level of a node, and the objects that changes may concern.
+
+    has_levels:  the release that will start can keep old behaviour.
+    services:    None if this node cannot list them.
+    """
+
+    level: CompatibilityLevel
+    has_levels: bool = True
+    is_in_swarm: bool = True
+    services: Sequence[Service] | None = None
+
+
+def _has_rollouts(spec: ServiceSpec) -> bool:
+    return "skep.rollout.strategy" in spec.Labels
+
+
+def _has_file_of_mode_zero(spec: ServiceSpec) -> bool:
+    container = spec.TaskTemplate.ContainerSpec
+    if container is None:
+        return False
+    files = [
+        *(reference.File for reference in container.Secrets),
+        *(reference.File for reference in container.Configs),
+    ]
+    return any(file is not None and file.Mode == 0 for file in files)
+
+
+def _has_mistyped_label(spec: ServiceSpec) -> bool:
+    container = spec.TaskTemplate.ContainerSpec
+    container_labels = {} if container is None else container.Labels
+    return bool(
+        check_labels(spec.Labels, LabelScope.SERVICE, [spec.Labels])
+        or check_labels(container_labels, LabelScope.CONTAINER, [container_labels, spec.Labels])
+    )
+
+
+def _has_new_label(spec: ServiceSpec) -> bool:
+    return find_missing_feature(WriteRequest("", spec), _SCHEMA_OF_0_2) is not None
+
+
+def _may_start_first(spec: ServiceSpec) -> bool:
+    return spec.Mode.Replicated is not None and not explain_stop_first(spec, spec.TaskTemplate)
+
+
+def _mounts_docker_socket(spec: ServiceSpec) -> bool:
+    container = spec.TaskTemplate.ContainerSpec
+    return container is not None and any(
+        mount.Source.endswith("/run/docker.sock") for mount in container.Mounts
+    )
+
+
+_IS_AFFECTED: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
+    changes.ROLLOUT_STATES: _has_rollouts,
+    changes.ROLLOUT_STATUS: _has_rollouts,
+    changes.ROLLOUT_ENDPOINTS: _has_rollouts,
+    changes.ROLLOUT_CONNECTIONS: _has_rollouts,
+    changes.FILE_MODE_ZERO: _has_file_of_mode_zero,
+    changes.MISTYPED_LABELS: _has_mistyped_label,
+    changes.NEW_LABELS: _has_new_label,
+    changes.DRAIN_ORDER: _may_start_first,
+    changes.TRAEFIK_DELAY: lambda spec: (
+        get_stop_delay_ns(spec) != get_stop_delay_ns(spec, has_default=False)
+    ),
+    changes.DOCKER_SOCKET: _mounts_docker_socket,
+}
+
+
+def check_behavior_changes(info: LevelInfo) -> Iterator[UpgradeFinding]:
+    """Name each change since the level's release, and the services that it affects today.
+
+    A script may create other services at any time, so no change is left out for lack of one.
+    """
+    newer = [
+        change
+        for change in CHANGES
+        if change.is_newer_than(info.level) and (info.is_in_swarm or not change.needs_swarm)
+    ]
+    kept = [change for change in newer if change.is_kept and info.has_levels]
+    if kept:
+        yield UpgradeFinding(
+            f"The compatibility level is {info.level}. These changes wait for "
+            f"`skep compatibility set {NEWEST_LEVEL}`:"
+        )
+        yield from (_describe(change, info.services or ()) for change in kept)
+    if len(kept) < len(newer):
+        yield UpgradeFinding(f"These changes since {info.level} apply with the upgrade:")
+        yield from (
+            _describe(change, info.services or ()) for change in newer if change not in kept
+        )
+    if newer and info.is_in_swarm and info.services is None:
+        yield UpgradeFinding("Run this on a manager with a quorum to see the affected services.")
+
+
+def _describe(change: BehaviorChange, services: Sequence[Service]) -> UpgradeFinding:
+    is_affected = _IS_AFFECTED.get(change, lambda _: False)
+    names = sorted(service.Spec.Name for service in services if is_affected(service.Spec))
+    others = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
+    suffix = f" Affected: {', '.join(names[:_MAX_NAMES])}{others}." if names else ""
+    return UpgradeFinding(f"- {change.subject} {change.after}.{suffix}")

@@ -1,0 +1,268 @@
+"""Compatibility levels, and the table of everything that scripts notice between releases.
+
+A cluster has the level of the release that it last ran, until an operator sets another. A change
+that is `kept` does not apply below its level. The code, `skep upgrade --check` and
+docs/compatibility.md all take the changes from this table.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+from msgspec import Struct
+
+
+class CompatibilityLevel(StrEnum):
+    """A release whose behaviour a cluster can keep, oldest first. 0.1.0 counts as 0.2.0."""
+
+    V0_2 = "0.2.0"
+    V0_3 = "0.3.0"
+
+
+NEWEST_LEVEL: Final = CompatibilityLevel.V0_3
+
+
+class Compatibility(Struct, frozen=True):
+    """The compatibility level of a cluster, or of a node outside a swarm."""
+
+    Level: CompatibilityLevel
+
+
+class BehaviorChange(Struct, frozen=True):
+    """A difference between two releases.
+
+    subject, before, after:  together they make one sentence for each release.
+    is_kept:  older levels have the behaviour `before`; otherwise the change applies to all levels.
+    needs_swarm:  it cannot concern a node outside a swarm.
+    """
+
+    subject: str
+    before: str
+    after: str
+    is_kept: bool = True
+    needs_swarm: bool = True
+    level: CompatibilityLevel = CompatibilityLevel.V0_3
+
+    def is_newer_than(self, level: CompatibilityLevel) -> bool:
+        """Return whether the change came after the release of a level."""
+        levels = [*CompatibilityLevel]
+        return levels.index(level) < levels.index(self.level)
+
+    def is_withheld_at(self, level: CompatibilityLevel) -> bool:
+        """Return whether a cluster of this level has the old behaviour."""
+        return self.is_kept and self.is_newer_than(level)
+
+
+def get_level_of_release(version: str) -> CompatibilityLevel:
+    """Return the level that a release without levels of its own behaves as."""
+    return CompatibilityLevel.V0_2 if version in ("0.1.0", "0.2.0") else CompatibilityLevel.V0_3
+
+
+def _for_all_levels(
+    subject: str, before: str, after: str, *, needs_swarm: bool = True
+) -> BehaviorChange:
+    return BehaviorChange(subject, before, after, is_kept=False, needs_swarm=needs_swarm)
+
+
+ROLLOUT_STATES: Final = BehaviorChange(
+    "a rollout's `UpdateStatus`",
+    "is `paused` at a gate, where `docker service update` exits with 1, and `rollback_completed` "
+    "after an abort",
+    "is `updating` at a gate, where `docker service update` waits, and `rollback_paused` after an "
+    "abort",
+)
+ROLLOUT_STATUS: Final = BehaviorChange(
+    "`skep rollout status`",
+    "prints one line, and with `--watch` waits at every pause, and exits with 0 or 1",
+    "also prints tables, and with `--watch` exits with 3 at a failure's pause, and 5 after an error",
+)
+HISTORIES: Final = BehaviorChange(
+    "`skep service history` and `skep rollout history`",
+    "print four columns",
+    "add the column CHANGES, and the latter also lists past rollouts",
+)
+ROTATION_WAITS: Final = BehaviorChange(
+    "`skep secret rotate` and `skep config rotate`",
+    "print one line and return; they wait only with `--wait` or `--timeout`",
+    "wait for the services, and fail if one does not take the version",
+)
+DOCKER_CONTEXT: Final = BehaviorChange(
+    "a `skep` command of 0.2.0 on a node, without `-H`, `--context` or `DOCKER_HOST`",
+    "uses the node's daemon",
+    "uses Docker's current context",
+    needs_swarm=False,
+)
+DOCTOR_EXPIRY: Final = BehaviorChange(
+    "`skep doctor`",
+    "only warns of a secret or certificate that is about to expire",
+    "fails for such a secret or certificate",
+)
+MISTYPED_LABELS: Final = BehaviorChange(
+    "a mistyped or misplaced `skep.` label",
+    "gets a warning",
+    "is refused",
+    needs_swarm=False,
+)
+FILE_MODE_ZERO: Final = BehaviorChange(
+    "a secret or config with mode 0", "gets mode 0444", "gets mode 0, as with Docker"
+)
+PRUNE_EXCLUSIONS: Final = BehaviorChange(
+    "a prune with several `label!=` filters",
+    "keeps objects that have any of these labels",
+    "keeps only objects that have all of them, as with Docker",
+    needs_swarm=False,
+)
+DRAIN_ORDER: Final = BehaviorChange(
+    "a drain without `skep.drain.order`",
+    "stops each task before its replacement starts",
+    "starts the replacement first if the two tasks may overlap",
+)
+TRAEFIK_DELAY: Final = BehaviorChange(
+    "a task with Traefik's labels and no `skep.stop-delay`",
+    "stops at once",
+    "stops 18 seconds after it leaves Traefik's list",
+)
+
+DRAIN_BUDGET: Final = _for_all_levels(
+    "a drain",
+    "moves all tasks at once",
+    "moves a quarter of a service's tasks at a time, or `skep.max-unavailable`",
+)
+ROLLOUT_ENDPOINTS: Final = _for_all_levels(
+    "a rollout that changes or removes a published port, network or alias",
+    "cuts the old tasks off",
+    "is refused",
+)
+ROLLOUT_CONNECTIONS: Final = _for_all_levels(
+    "a rollout",
+    "keeps connections to a side without a share, and the checks that it began with",
+    "resets those connections, and follows changed labels of checks",
+)
+REMOVAL_IN_USE: Final = _for_all_levels(
+    "a secret, config or network that only old tasks or a rollout need",
+    "can be removed",
+    "cannot be removed",
+)
+NEW_LABELS: Final = _for_all_levels(
+    "a label of a feature of 0.3.0, such as `skep.stateful`",
+    "has no effect",
+    "takes effect, and a new invalid value is refused",
+)
+MOVED_TAGS: Final = _for_all_levels(
+    "a task whose image has no digest", "uses the node's image", "pulls it if its tag has moved"
+)
+INGRESS_ADDRESSES: Final = _for_all_levels(
+    "a service or task on `ingress`", "shows an IPv4 and an IPv6 address", "shows only the first"
+)
+SERVICE_LOGS: Final = _for_all_levels(
+    "`docker service logs`", "orders lines within each task", "orders all lines by time"
+)
+TASK_INSPECTION: Final = _for_all_levels(
+    "`docker inspect TASK_ID`", "shows the task's fields", "also shows the container's fields"
+)
+FAILURE_DETECTION: Final = _for_all_levels(
+    "a lost node or manager",
+    "is noticed after a fixed time",
+    "is noticed some seconds later, and more than ten nodes are marked down gradually",
+)
+OLD_NODES: Final = _for_all_levels(
+    "a half-upgraded cluster",
+    "accepts features that its older nodes ignore",
+    "refuses them with 409, and `docker node ls` marks the older nodes",
+)
+MANAGER_TLS: Final = _for_all_levels(
+    "port 2377",
+    "accepts TLS 1.2",
+    "requires TLS 1.3, and a root CA with an RSA key below 2,048 bits gets a warning",
+)
+STANDALONE_MANAGERS: Final = _for_all_levels(
+    "a standalone manager",
+    "records `Skep-Author`, and with a TLS port ends at SIGHUP",
+    "records its socket's peer, and reloads the TLS files",
+)
+SERVER_VERSION: Final = _for_all_levels(
+    "the server's version in `docker version` and `docker info`",
+    "is Skep's",
+    "is Docker's; Skep's is in the component `Skep`",
+    needs_swarm=False,
+)
+OLD_API_VERSIONS: Final = _for_all_levels(
+    "a request of an older API version",
+    "gets the newest fields and defaults",
+    "gets those of its version: 1.44 has no `FirewallBackend`, and no count of an image's "
+    "`Containers`",
+    needs_swarm=False,
+)
+COMMAND_OUTPUT: Final = _for_all_levels(
+    "`skep`",
+    "exits with 2 without a command, and prints errors with `rpc error: code = …`",
+    "prints its help and exits with 0, and omits that prefix",
+    needs_swarm=False,
+)
+SECURITY_PROFILES: Final = _for_all_levels(
+    "a container",
+    "has no AppArmor profile or SELinux labels, and a cgroup in `/skep`",
+    "gets the host's default profile, and a systemd scope on cgroup v2",
+    needs_swarm=False,
+)
+DATA_ROOT_BINDS: Final = _for_all_levels(
+    "a bind of the data root, its parents or its children",
+    "is `rprivate`",
+    "is `rslave`",
+    needs_swarm=False,
+)
+DOCKER_SOCKET: Final = _for_all_levels(
+    "a task that mounts `/var/run/docker.sock`", "gets that file", "gets Skep's socket"
+)
+PULLED_PLATFORMS: Final = _for_all_levels(
+    "`docker pull --platform`",
+    "replaces the name's image",
+    "adds a platform to the name",
+    needs_swarm=False,
+)
+LAYER_DIGESTS: Final = _for_all_levels(
+    "a layer that is compressed again",
+    "has zlib's digest",
+    "has another; image IDs stay",
+    needs_swarm=False,
+)
+TAR_CONTEXTS: Final = _for_all_levels(
+    "a build's tar context",
+    "is used as it is",
+    "follows Docker's rules for `.dockerignore`, owners and attributes",
+    needs_swarm=False,
+)
+INPUT_LIMITS: Final = _for_all_levels(
+    "a very large JSON body, template, check, Dockerfile, ignore file or set of labels",
+    "can stall the daemon",
+    "is refused",
+    needs_swarm=False,
+)
+LARGE_UPLOADS: Final = _for_all_levels(
+    "the connection of a large `docker cp`",
+    "stays open",
+    "may be closed afterwards",
+    needs_swarm=False,
+)
+DAEMON_SETTINGS: Final = _for_all_levels(
+    "the daemon",
+    "does not start with an unknown `log-driver`, or `tlsverify` without `tlscacert`",
+    "starts; containers with that driver fail, and the port admits only users who log in",
+    needs_swarm=False,
+)
+HOST_SETTINGS: Final = _for_all_levels(
+    "the host",
+    "keeps its packages and limits",
+    "gets HAProxy, and higher limits for neighbour tables and a manager's open files",
+    needs_swarm=False,
+)
+REPLACED_FILES: Final = _for_all_levels(
+    "a daemon whose files an upgrade has replaced",
+    "serves everything",
+    "answers 503 for features that it has not used yet, until it restarts",
+    needs_swarm=False,
+)
+
+CHANGES: Final = tuple(value for value in [*vars().values()] if isinstance(value, BehaviorChange))
+"""All changes, in the order above."""
