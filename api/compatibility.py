@@ -2,7 +2,7 @@
 
 A cluster has the level of the release that it last ran, until an operator sets another. A change
 that is `kept` does not apply below its level. The code, `skep upgrade --check` and
-docs/compatibility.md all take the changes from this table.
+docs/compatibility-levels.md all take the changes from this table.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ ROLLOUT_STATES: Final = BehaviorChange(
 ROLLOUT_STATUS: Final = BehaviorChange(
     "`skep rollout status`",
     "prints one line, and with `--watch` waits at every pause, and exits with 0 or 1",
-    "also prints tables, and with `--watch` exits with 3 at a failure's pause, and 5 after an error",
+    "also prints tables, and with `--watch` exits with 3 at a failure's pause and 5 after an error",
 )
 HISTORIES: Final = BehaviorChange(
     "`skep service history` and `skep rollout history`",

@@ -70,6 +70,8 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
     IsHalted: the rollout was paused by a failure or missing data, not by a manual gate or a user.
     IsOutdated: the rollout has ended, and the service was since updated without a rollout.
     IsStale: the manager cannot reach a leader, and returns its last known state.
+    StateID: changes with the revision, step and state, and when a check fails. It is "" until all
+        managers run 0.4.0.
     NotificationError: the last notification that was lost during this rollout, and why.
     """
 
@@ -88,6 +90,7 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
     IsHalted: bool = False
     IsOutdated: bool = False
     IsStale: bool = False
+    StateID: str = ""
     NotificationError: str = ""
     Sides: list[RolloutSide] = field(default_factory=list)
     Checks: list[RolloutCheck] = field(default_factory=list)

@@ -29,14 +29,28 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         help="act only if the rollout is still at this step",
     )
+    parser.add_argument(
+        "--state",
+        type=_parse_state_id,
+        metavar="ID",
+        help="act only if the rollout still has this StateID, which a failed check changes",
+    )
     add_format_flags(parser)
+
+
+def _parse_state_id(text: str) -> str:
+    if not text:  # the server would take it for no condition
+        raise argparse.ArgumentTypeError(
+            "it is empty: rollouts have one once all managers run 0.4.0"
+        )
+    return text
 
 
 def _apply_action(action: str, args: argparse.Namespace) -> int:
     status = connect(args).post(
         api_path("services", args.service, "rollout", action),
         RolloutStatus,
-        query={"revision": args.revision, "step": args.step},
+        query={"revision": args.revision, "step": args.step, "state": args.state},
     )
     print_object(args, status, [status.Message])
     return ExitCode.OK

@@ -59,6 +59,7 @@ async def get_results(ref: str, env: Cluster) -> JsonResponse:
         query={
             "revision": (int, "Act only if the rollout is of this revision."),
             "step": (int, "Act only if the rollout is still at this step."),
+            "state": (str, "Act only if the rollout still has this StateID."),
         },
     ),
 )
@@ -67,10 +68,13 @@ async def post_rollout(
 ) -> JsonResponse:
     """Promote, pause, resume, abort or retry a rollout."""
     if verb == _RETRY_COMMAND:
+        if query.text("state"):
+            raise InvalidArgument("retry takes no state: an aborted rollout does not change")
         return JsonResponse(await retry_rollout(env, ref, get_principal(request.scope)))
     if verb not in [*RolloutCommand]:
         raise InvalidArgument(
             f"unknown verb {verb!r}: expected {', '.join([*RolloutCommand, _RETRY_COMMAND])}"
         )
     revision, step = query.integer("revision", 0), query.integer("step", 0)
-    return JsonResponse(await control_rollout(env, ref, RolloutCommand(verb), revision, step))
+    command, state_id = RolloutCommand(verb), query.text("state")
+    return JsonResponse(await control_rollout(env, ref, command, revision, step, state_id=state_id))

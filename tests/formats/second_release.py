@@ -111,18 +111,23 @@ def _populate_journal(hosts: Cluster, program: Path) -> None:
     migrate(program, hosts[1], hosts[0])
 
 
+def populate_with_histories(hosts: Cluster, program: Path) -> None:
+    """Create a swarm with everything that 0.2.0 can store, and record the histories."""
+    first = hosts[0]
+    populate(hosts)
+    buildx(first, "build", "--network=none", "-t", "built:1", "-", stdin=DOCKERFILE)
+    _populate_journal(hosts, program)
+    _populate_labelled_services(first)
+    _populate_rollouts(first)
+    (first.root / "histories.json").write_text(json.dumps(histories(first), indent=1))
+
+
 def main() -> None:
     """Build the archive."""
     with tempfile.TemporaryDirectory(prefix="skep-release-") as directory:
         program = unpack_release(SECOND_RELEASE, "0.2.0", Path(directory))
         with archive_hosts(partial(UpgradableHost, program=program), NAME) as hosts:
-            first = hosts[0]
-            populate(hosts)
-            buildx(first, "build", "--network=none", "-t", "built:1", "-", stdin=DOCKERFILE)
-            _populate_journal(hosts, program)
-            _populate_labelled_services(first)
-            _populate_rollouts(first)
-            (first.root / "histories.json").write_text(json.dumps(histories(first), indent=1))
+            populate_with_histories(hosts, program)
             write_archive(hosts, ARCHIVE)
 
 

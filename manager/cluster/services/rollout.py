@@ -10,7 +10,14 @@ from msgspec.structs import replace
 
 from api.access.principal import Principal
 from api.errors import Conflict, NotFound
-from api.types.rollouts import RolloutResult, RolloutSeries, RolloutStatus, RolloutStep, SideSeries
+from api.types.rollouts import (
+    RolloutCheck,
+    RolloutResult,
+    RolloutSeries,
+    RolloutStatus,
+    RolloutStep,
+    SideSeries,
+)
 from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
@@ -30,6 +37,7 @@ from manager.core.rollout.history import get_strategy_name
 from manager.core.rollout.machine import RolloutCommand, apply_command
 from manager.core.rollout.reasons import is_halted
 from manager.core.rollout.smoke import check_smoke_test_passed
+from manager.core.rollout.state_id import STATE_ID_SCHEMA, compute_state_id, is_failing
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.labels import PORT
@@ -89,13 +97,21 @@ def get_rollout_series(env: ClusterEnv, ref: str) -> RolloutSeries:
 
 
 async def control_rollout(
-    env: ClusterEnv, ref: str, command: RolloutCommand, revision: int = 0, step: int = 0
+    env: ClusterEnv,
+    ref: str,
+    command: RolloutCommand,
+    revision: int = 0,
+    step: int = 0,
+    *,
+    state_id: str = "",
 ) -> RolloutStatus:
     """Apply a user's command to a rollout.
 
     revision, step: the expected current values, 0 for any. If two users promote concurrently,
     only one of them succeeds.
-    Errors:  NoSuchService, NoRollout, InvalidTransition, StaleRollout, SmokeTestIncomplete.
+    state_id: the `StateID` that the user saw, "" for any. Unlike these, it covers failures.
+    Errors:  NoSuchService, NoRollout, InvalidTransition, StaleRollout, UnseenRolloutState,
+             SmokeTestIncomplete.
     """
 
     def change(tx: Transaction) -> None:
@@ -104,6 +120,10 @@ async def control_rollout(
             raise StaleRollout("revision", revision, rollout.canary)
         if step not in (0, rollout.step + 1):
             raise StaleRollout("step", step, rollout.step + 1)
+        if state_id:
+            checks = get_rollout_metrics(env.store.view(), rollout, env.rollout_monitor()).checks
+            if state_id != compute_state_id(rollout, checks):
+                raise UnseenRolloutState(rollout, checks)
         updated = apply_command(rollout, command, tx.now_ns)
         if updated.step > rollout.step:
             check_smoke_test_passed(tx, rollout)
@@ -158,6 +178,16 @@ class StaleRollout(Conflict):
         super().__init__(f"the rollout is at {field} {actual}, not {expected}")
 
 
+class UnseenRolloutState(Conflict):
+    """The rollout has another state than the one that the user saw."""
+
+    def __init__(self, rollout: Rollout, checks: list[RolloutCheck]) -> None:
+        failures = "".join(f"; {check.Name} is failing" for check in checks if is_failing(check))
+        super().__init__(
+            f"the rollout has changed since you looked at it: {describe(rollout)}{failures}"
+        )
+
+
 def _resolve_rollout(view: View | Transaction, ref: str) -> Rollout:
     service = resolve_service(view.services, ref)
     rollout = view.rollouts.get(service.id)
@@ -187,6 +217,7 @@ def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
         NewTasks=sum(map(_is_running, canary_tasks)),
         IsHalted=is_halted(rollout),
         IsOutdated=not is_latest_update(service, rollout),
+        StateID=compute_state_id(rollout, metrics.checks) if view.schema >= STATE_ID_SCHEMA else "",
         NotificationError=rollout.notify_error,
         Sides=metrics.sides,
         Checks=metrics.checks,

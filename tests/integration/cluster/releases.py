@@ -13,6 +13,8 @@ from tests.integration.cluster.host import Host
 
 FIRST_RELEASE = "a8080a0"
 SECOND_RELEASE = "8131e9b"
+THIRD_RELEASE = "f1612842"
+RELEASES = {"0.1.0": FIRST_RELEASE, "0.2.0": SECOND_RELEASE, "0.3.0": THIRD_RELEASE}
 _REPOSITORY = Path(__file__).parents[3]
 
 

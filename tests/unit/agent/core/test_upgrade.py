@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import msgspec
 from msgspec.structs import replace
 
 from agent.core.upgrade import (
@@ -11,13 +10,11 @@ from agent.core.upgrade import (
     NodeUpgradeInfo,
     StoredFile,
     check_cluster,
-    check_file_modes,
     check_node,
     check_tls,
     check_unavailable_manager,
     max_schema_of_release,
 )
-from api.types.services import Service
 
 NODE = NodeUpgradeInfo(
     installed="2", running="1", files=[StoredFile("engine.db", 1, 1)], containers=2
@@ -135,19 +132,3 @@ def test_version_older_than_cluster_schema_is_blocker() -> None:
     findings = check_cluster(cluster(LOCAL, OTHER, THIRD, schema=2, installed=1))
 
     assert 1 == len(blockers(findings))
-
-
-def service_with_secret(name: str, file: dict[str, object]) -> Service:
-    template = {"ContainerSpec": {"Secrets": [{"File": file}]}}
-    return msgspec.convert({"ID": name, "Spec": {"Name": name, "TaskTemplate": template}}, Service)
-
-
-def test_services_whose_secrets_lose_their_mode_are_named() -> None:
-    services = [
-        service_with_secret("zero", {"Mode": 0}),
-        service_with_secret("chosen", {"Mode": 0o400}),
-        service_with_secret("omitted", {}),
-    ]
-
-    assert "New tasks of zero will get" in texts(check_file_modes("0.2.0", services))
-    assert texts(check_file_modes("0.3.0", services)) == ""

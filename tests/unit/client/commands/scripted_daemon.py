@@ -15,14 +15,17 @@ ScriptedResponse = tuple[int, object] | None
 """A status and a body; None closes the connection, as a daemon does that stops."""
 
 
-def run_scripted(responses: Sequence[ScriptedResponse], *words: str) -> int:
+def run_scripted(responses: Sequence[ScriptedResponse], *words: str, level: str = "0.3.0") -> int:
     """Run a command against these answers, of which it must use all; the last one repeats."""
     remaining = list(responses)
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            answer = remaining.pop(0) if remaining else responses[-1]
+            if self.path == "/cluster/compatibility":
+                answer: ScriptedResponse = 200, {"Level": level}
+            else:
+                answer = remaining.pop(0) if remaining else responses[-1]
             if answer is not None:
                 self.send_response_only(answer[0])
                 self.end_headers()

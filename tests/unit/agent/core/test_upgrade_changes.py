@@ -1,0 +1,71 @@
+"""`skep upgrade --check` names the changes of behaviour, and the services that they affect."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from agent.core.upgrade_changes import LevelInfo, check_behavior_changes
+from api import compatibility as table
+from api.compatibility import CHANGES, CompatibilityLevel
+from api.types.services import Service
+
+OLD = CompatibilityLevel.V0_2
+TRAEFIK = {"traefik.enable": "true", "traefik.http.services.a.loadbalancer.server.port": "80"}
+
+
+def service(name: str, container: object = None, **fields: object) -> Service:
+    template = {"ContainerSpec": container or {}}
+    spec = {"Name": name, "TaskTemplate": template, "Mode": {"Replicated": {}}, **fields}
+    return msgspec.convert({"ID": name, "Spec": spec}, Service)
+
+
+def report(**fields: object) -> str:
+    return "\n".join(finding.text for finding in check_behavior_changes(LevelInfo(**fields)))
+
+
+@pytest.mark.parametrize(
+    ("change", "affected"),
+    [
+        (table.ROLLOUT_STATES, service("a", Labels={"skep.rollout.strategy": "canary"})),
+        (table.FILE_MODE_ZERO, service("a", {"Secrets": [{"File": {"Mode": 0}}]})),
+        (table.MISTYPED_LABELS, service("a", Labels={"skep.scheduler": "foo"})),
+        (table.MISTYPED_LABELS, service("a", {"Labels": {"skep.rollout.strategy": "canary"}})),
+        (table.NEW_LABELS, service("a", Labels={"skep.stateful": "true"})),
+        (table.DRAIN_ORDER, service("a", EndpointSpec={"Ports": [{"TargetPort": 80}]})),
+        (table.TRAEFIK_DELAY, service("a", Labels=TRAEFIK)),
+        (table.DOCKER_SOCKET, service("a", {"Mounts": [{"Source": "/var/run/docker.sock"}]})),
+    ],
+)
+def test_affected_services_are_named(change, affected: Service) -> None:
+    plain = service("plain", {"Secrets": [{"File": {"Mode": 0o400}}, {"File": {}}]})
+
+    text = report(level=OLD, services=[affected, plain])
+
+    assert f"{change.after}. Affected: a.\n" in text
+    assert "plain" not in text
+
+
+def test_every_change_is_named_as_waiting_or_as_applied() -> None:
+    waiting, _, applied = report(level=OLD, services=[]).partition("apply with the upgrade")
+
+    for change in CHANGES:
+        assert f"{change.subject} {change.after}" in (waiting if change.is_kept else applied)
+
+
+def test_release_without_levels_keeps_nothing() -> None:
+    text = report(level=OLD, has_levels=False, services=[])
+
+    assert "skep compatibility set" not in text
+    assert table.ROLLOUT_STATES.after in text
+
+
+def test_node_outside_a_swarm_gets_only_its_own_changes() -> None:
+    text = report(level=OLD, is_in_swarm=False)
+
+    assert table.PRUNE_EXCLUSIONS.after in text
+    assert table.ROLLOUT_STATES.after not in text
+
+
+def test_newest_level_has_no_changes_to_name() -> None:
+    assert report(level=table.NEWEST_LEVEL, services=[]) == ""

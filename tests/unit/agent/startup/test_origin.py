@@ -1,0 +1,56 @@
+"""A node has the compatibility level of the release that it last ran, or that of its swarm."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from agent.startup.origin import follow_cluster_level, read_origin, set_node_level, write_origin
+from api.compatibility import CompatibilityLevel
+from api.errors import Internal
+from engine.settings import LiveSettings, Settings
+
+OLD, NEW = CompatibilityLevel.V0_2, CompatibilityLevel.V0_3
+
+
+@pytest.mark.parametrize(
+    ("files", "level"),
+    [
+        ((), NEW),
+        (("engine-id",), OLD),
+        (("engine-id", "build"), OLD),
+        (("engine-id", "build", "origin.json"), NEW),
+    ],
+    ids=["new", "0.1.0", "0.2.0", "0.3.0"],
+)
+def test_level_is_that_of_the_last_release_at_every_start(tmp_path: Path, files, level) -> None:
+    for name in files:
+        (tmp_path / name).write_text("{}")
+
+    write_origin(tmp_path, read_origin(tmp_path))
+    (tmp_path / "build").touch()
+
+    assert read_origin(tmp_path).compatibility_level is level
+
+
+@pytest.mark.parametrize(("sent", "level"), [("", OLD), ("0.3.0", NEW), ("9.0.0", NEW)])
+async def test_node_stores_the_level_of_its_swarm(tmp_path: Path, sent: str, level) -> None:
+    (tmp_path / "build").touch()
+    settings = LiveSettings(Settings(data_root=tmp_path), OLD)
+
+    await follow_cluster_level(settings, sent)
+
+    origin = read_origin(tmp_path)
+    assert (settings.compatibility_level, origin.compatibility_level) == (level, level)
+    assert origin.has_exact_registry_ports
+
+
+async def test_level_that_cannot_be_stored_is_not_applied(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    settings = LiveSettings(Settings(data_root=tmp_path / "file"), OLD)
+
+    with pytest.raises(Internal, match="cannot write"):
+        await set_node_level(settings, NEW)
+
+    assert settings.compatibility_level is OLD
