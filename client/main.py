@@ -66,7 +66,7 @@ def _run_command(entry: Entry, words: Sequence[str]) -> int:
         return command.run(argparse.Namespace(arguments=words))
     args = CommandParser(entry, command).parse_words(words)
     if entry.name in COMMANDS_OF_0_2 and uses_current_context(args):
-        from client.connection.local_node import prefer_local_node  # noqa: PLC0415 - rarely needed
+        from client.local_node import prefer_local_node  # noqa: PLC0415 - rarely needed
 
         prefer_local_node(args)
     return command.run(args)

@@ -22,6 +22,7 @@ import msgspec
 from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, parse_socket_path
 from agent.cli.take_over import is_listening
+from agent.cli.upgrade_changes import LevelInfo, check_behavior_changes
 from agent.cli.upgrade_start import (
     INSTALLED_SOURCE_DIR,
     CommandLine,
@@ -40,7 +41,6 @@ from agent.core.upgrade import (
     check_unavailable_manager,
     max_schema_of_release,
 )
-from agent.core.upgrade_changes import LevelInfo, check_behavior_changes
 from agent.startup.origin import read_origin
 from api.compatibility import Compatibility, CompatibilityLevel, get_level_of_release
 from api.errors import InvalidArgument, SkepError

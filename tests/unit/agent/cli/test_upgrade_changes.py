@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from agent.core.upgrade_changes import LevelInfo, check_behavior_changes
+from agent.cli.upgrade_changes import LevelInfo, check_behavior_changes
 from api import compatibility as table
 from api.compatibility import CHANGES, CompatibilityLevel
 from api.types.services import Service

@@ -67,7 +67,7 @@ def _may_start_first(spec: ServiceSpec) -> bool:
 def _mounts_docker_socket(spec: ServiceSpec) -> bool:
     container = spec.TaskTemplate.ContainerSpec
     return container is not None and any(
-        mount.Source.endswith("/run/docker.sock") for mount in container.Mounts
+        str(mount.Source).endswith("/run/docker.sock") for mount in container.Mounts
     )
 
 
@@ -114,8 +114,10 @@ def check_behavior_changes(info: LevelInfo) -> Iterator[UpgradeFinding]:
 
 
 def _describe(change: BehaviorChange, services: Sequence[Service]) -> UpgradeFinding:
-    is_affected = _IS_AFFECTED.get(change, lambda _: False)
-    names = sorted(service.Spec.Name for service in services if is_affected(service.Spec))
+    is_affected = _IS_AFFECTED.get(change)
+    names = sorted(
+        service.Spec.Name for service in services if is_affected and is_affected(service.Spec)
+    )
     others = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
     suffix = f" Affected: {', '.join(names[:_MAX_NAMES])}{others}." if names else ""
     return UpgradeFinding(f"- {change.subject} {change.after}.{suffix}")
