@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
+.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -8,6 +8,8 @@ TESTS ?= tests
 WORKERS ?= 3
 SPREAD = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 WITH_DOCKER = docker=$$(packaging/docker_cli.sh) && export PATH="$$(dirname "$$docker"):$$PATH";
+RUN_TESTS = $(WITH_DOCKER) timeout --foreground -s INT -k 60 5100 $(BIN)/pytest $(SPREAD) $(PYTEST_FLAGS) \
+	--strict-skips --file-durations=build/test-durations.txt --junit-xml=build/test-results.xml
 NPM_RUN = npm --prefix dashboard/web --no-update-notifier run
 export PYTHON
 
@@ -41,17 +43,13 @@ dashboard-tools:
 	@packaging/dashboard_tools.sh
 
 test-environment:
-	@packaging/system_packages.sh test
-	@packaging/environment.sh dev
-	@packaging/docker_plugins.sh >/dev/null || echo "Without docker's plugins buildx and compose, tests of docker build are skipped." >&2
-	@packaging/other_builders.sh docker-26.1
-	@packaging/dashboard_tools.sh || echo "Without dashboard/web/node_modules, the tests that need axe-core are skipped." >&2
-	@for part in traefik vault postgresql cosign notation csi plugins oidc; do \
-		packaging/client_programs.sh $$part || echo "Without $$part, the tests that need it are skipped." >&2; \
-	done
+	@packaging/test_environment.sh
 
-test: test-environment ## run all tests; TESTS=tests/unit for some
-	@$(WITH_DOCKER) timeout --foreground -s INT -k 60 5100 $(BIN)/pytest $(SPREAD) $(TESTS)
+test: test-environment ## run the unit tests and each feature's main tests, in 15 minutes; TESTS=... for others
+	@$(RUN_TESTS) $(if $(filter-out tests,$(TESTS)),,--main-tests) $(TESTS)
+
+test-all: test-environment ## run all tests, also upgrades, packages and the releases' manuals
+	@$(RUN_TESTS) $(TESTS)
 
 test-quick: environment ## run the unit tests, except the property tests; needs no root
 	@$(BIN)/pytest -q -n auto --dist worksteal -m "not hypothesis" tests/unit
@@ -74,7 +72,7 @@ flaky: test-environment ## repeat tests under CPU load and list those that faile
 test-clients: test-environment ## run third-party programs against a node (root, micromamba); DAEMON=dockerd compares
 	@packaging/client_programs.sh
 	@$(WITH_DOCKER) SKEP_CLIENT_TESTS=$(or $(DAEMON),skep) \
-		$(BIN)/pytest $(if $(filter-out tests,$(TESTS)),$(TESTS),tests/clients)
+		$(BIN)/pytest --no-namespaces $(if $(filter-out tests,$(TESTS)),$(TESTS),tests/clients)
 
 test-vm: environment ## run kernel-dependent tests in a virtual machine with Debian's kernel (root); TESTS=...
 	@packaging/system_packages.sh test
@@ -199,7 +197,7 @@ helm-lint: environment ## check the chart for Kubernetes: lint, template tests, 
 
 helm-test: environment ## install, upgrade and break the chart on a real Kubernetes (root, micromamba)
 	@helm/kubernetes_tools.sh
-	@SKEP_KUBERNETES_TESTS=1 $(MAKE) --no-print-directory test TESTS=tests/helm/test_kubernetes.py WORKERS=0
+	@SKEP_KUBERNETES_TESTS=1 $(MAKE) --no-print-directory test TESTS=tests/helm/test_kubernetes.py WORKERS=0 PYTEST_FLAGS=--no-namespaces
 
 bench-install: environment ## measure the package, the daemon's start, a migration, the chart; ARGS=--help
 	@packaging/system_packages.sh bench

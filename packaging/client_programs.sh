@@ -2,7 +2,7 @@
 # Install the third-party programs that the tests run into build/clients.
 #   client_programs.sh [PART...]    default: all parts
 # A part is installed again when its versions or sources change. Go, Maven and Node.js come from
-# conda-forge where the machine lacks them.
+# conda-forge where the machine lacks them. Exits 69 if that needs micromamba and there is none.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -15,16 +15,22 @@ fail() {
     exit 1
 }
 
+need_micromamba() { # need_micromamba PACKAGE...
+    command -v micromamba >/dev/null && return
+    echo "client_programs.sh: cannot install $* from conda-forge without micromamba on PATH." >&2
+    exit 69
+}
+
 conda_install() { # conda_install PREFIX PACKAGE...
     local verb=create
-    command -v micromamba >/dev/null ||
-        fail "micromamba is missing; it installs ${*:2} from conda-forge. Put it on PATH and run this again."
+    need_micromamba "${@:2}"
     [ ! -d "$1/conda-meta" ] || verb=install
     micromamba "$verb" -q -y -p "$1" -c conda-forge "${@:2}" ||
         fail "cannot install ${*:2} from conda-forge."
 }
 
 install_tool() { # install_tool NAME PACKAGE...
+    need_micromamba "${@:2}"
     echo "$1 is missing; taking it from conda-forge." >&2
     conda_install "$top/tools" "${@:2}"
     hash -r

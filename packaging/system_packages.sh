@@ -62,6 +62,7 @@ if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     need docker-compose has docker-compose
     need iptables has iptables
     need git has git
+    need strace has strace
     need prometheus has prometheus
     need pebble has pebble
     need nginx-light has_server nginx

@@ -215,7 +215,7 @@ run_tests() { # run_tests LSM ARGS...
     [ "$(accelerator)" = tcg ] && patience=10
     write_init <<<"cd '$repository'; export PATH=$(dirname "${docker:-/bin/docker}"):\$PATH
 export SKEP_TEST_PATIENCE=${SKEP_TEST_PATIENCE:-$patience}
-.venv/bin/pytest -p no:cacheprovider -o timeout=$((120 * patience)) $(printf '%q ' "$@")"
+.venv/bin/pytest --no-namespaces -p no:cacheprovider -o timeout=$((120 * patience)) $(printf '%q ' "$@")"
     boot "$lsm"
 }
 

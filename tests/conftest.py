@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ from hypothesis import HealthCheck, settings
 
 from tests.examples import IS_LONG, scaled
 
-pytest_plugins = ("tests.suite.namespaces",)
+pytest_plugins = [f"tests.suite.{name}" for name in ("namespaces", "tiers", "skips", "durations")]
 
 # Without this, a failed `assert` in a harness shows no values, and CI's summary no cause.
 pytest.register_assert_rewrite(
@@ -55,6 +56,15 @@ _LONGEST_FIRST = (
     "integration/managers",
     "sim",
 )
+
+
+@pytest.fixture(scope="session")
+def shared_swarm():
+    """Provide the worker's swarm to the fixture `swarm`, in every folder."""
+    from tests.integration.cluster.shared_swarm import SharedSwarm  # noqa: PLC0415 - slow to import
+
+    with closing(SharedSwarm()) as swarm:
+        yield swarm
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

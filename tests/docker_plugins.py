@@ -12,5 +12,5 @@ _DIRECTORY = Path(__file__).parents[1] / "build/docker-plugins"
 CONFIGS = sorted(path.parent for path in _DIRECTORY.glob("*/cli-plugins"))
 
 needs_plugins = pytest.mark.skipif(
-    not CONFIGS, reason="needs docker's plugins: packaging/docker_plugins.sh"
+    not CONFIGS, reason="needs buildx and compose: packaging/docker_plugins.sh"
 )

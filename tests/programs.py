@@ -9,7 +9,8 @@ _PARTS = Path(__file__).parents[1] / "build/clients"
 
 def require_program(name, part=None):
     """Return the path of a program; skip the test if it is not installed."""
-    path = _PARTS / (part or name) / "env/bin" / name
+    part = part or name
+    path = _PARTS / part / "env/bin" / name
     if not path.exists():
-        pytest.skip(f"{name} is not installed; run packaging/client_programs.sh {part or name}")
+        pytest.skip(f"{part} is not installed; run packaging/client_programs.sh {part}")
     return path

@@ -24,6 +24,7 @@ from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
 
+NEEDS_NEW_SWARM = True  # the tests read the history of events
 pytestmark = needs_hosts
 
 

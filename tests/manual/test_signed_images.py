@@ -24,6 +24,7 @@ from tests.programs import require_program
 from tests.signing import OFFLINE, SUBJECT, Notation
 from tests.trust_policies import policy
 
+NEEDS_NEW_SWARM = True  # the tests read the history of events
 pytestmark = [
     needs_hosts,
     pytest.mark.skipif(BINARY is None, reason="needs docker-registry"),

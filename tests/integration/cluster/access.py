@@ -24,7 +24,7 @@ from api.types.access import AccessPolicy
 from client.docker_config import get_context_dirs
 from tests.fakes.web_certificates import make_certificate
 from tests.integration.cluster.host import Host
-from tests.integration.node.node import TIMEOUT_SCALE
+from tests.integration.node.node import TIMEOUT_SCALE, wait_until
 
 TLS_PORT = 2376
 CONTEXT = "cluster"
@@ -71,8 +71,16 @@ def call_as_root(host: Host, method: str, target: str, body: object = None) -> A
 
 
 def apply_policy(manager: Host, policy: AccessPolicy) -> None:
-    """Replace the cluster's access policy."""
-    call_as_root(manager, "POST", "/cluster/access", policy)
+    """Replace the cluster's access policy, and wait until all nodes enforce it.
+
+    The server waits for the nodes only briefly. The same policy again changes nothing, and waits.
+    """
+
+    def is_enforced() -> bool:
+        change = call_as_root(manager, "POST", "/cluster/access", policy)
+        return not any("has not reached" in warning for warning in change.get("Warnings") or ())
+
+    wait_until(is_enforced, "all nodes to enforce the policy")
 
 
 def create_token(manager: Host, name: str, *, is_one_time: bool = False) -> str:

@@ -10,11 +10,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cluster.access import add_tls_ports
 from tests.integration.cluster.hosts import LIVE_HOSTS, Cluster, hosts_on_a_lan, start_all
-from tests.integration.cluster.services import load_busybox
-from tests.integration.cluster.swarm import create_swarm
+from tests.integration.cluster.shared_swarm import new_swarm
 from tests.integration.node.images import BUSYBOX
+
+_SHAPE_OPTIONS = {
+    "HOSTS": "size",
+    "MANAGERS": "managers",
+    "HEARTBEAT": "heartbeat",
+    "HAS_TLS": "has_tls",
+}
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -50,18 +55,24 @@ def start_hosts() -> Iterator[Callable[[int], Cluster]]:
 def swarm(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """Provide one swarm, with the busybox image loaded, to all tests of a module.
 
-    The module may set HOSTS (default 3), MANAGERS (default 1; the first hosts) and HEARTBEAT
-    (default 5s, so that a restarted agent is back before its node is marked down). With HAS_TLS,
-    each host has a TLS port for users who log in.
+    By default it is the worker's shared swarm: a manager and two workers, whose heartbeat of 5 s
+    lets a restarted agent return before its node is marked down. A module gets a swarm of its own
+    if it sets HOSTS, MANAGERS (the first hosts), HEARTBEAT, HAS_TLS (a TLS port on each host, for
+    users who log in), or NEEDS_NEW_SWARM (it reads histories, which cleaning leaves).
     """
-    module = request.module
-    with hosts_on_a_lan(getattr(module, "HOSTS", 3)) as hosts:
-        if getattr(module, "HAS_TLS", False):
-            add_tls_ports(hosts)
-        managers = getattr(module, "MANAGERS", 1)
-        create_swarm(hosts, managers, heartbeat=getattr(module, "HEARTBEAT", "5s"))
-        load_busybox(hosts)
-        yield hosts
+    module = vars(request.module)
+    shape = {option: module[name] for name, option in _SHAPE_OPTIONS.items() if name in module}
+    if shape or module.get("NEEDS_NEW_SWARM"):
+        with new_swarm(**shape) as hosts:
+            yield hosts
+        return
+    shared = request.getfixturevalue("shared_swarm")
+    failures = request.session.testsfailed
+    yield shared.acquire()
+    if request.session.testsfailed == failures:
+        shared.release()
+    else:
+        shared.close()
 
 
 @pytest.hookimpl(wrapper=True)

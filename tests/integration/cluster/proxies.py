@@ -29,9 +29,7 @@ from tests.manual import shell
 from tests.manual.pages import ROOT, example
 
 TRAEFIK = ROOT / "build/clients/traefik/env/bin/traefik"
-needs_traefik = pytest.mark.skipif(
-    not TRAEFIK.exists(), reason="needs Traefik, which make test installs with micromamba"
-)
+needs_traefik = pytest.mark.skipif(not TRAEFIK.exists(), reason="needs traefik")
 
 TRAEFIK_PORT = 8000
 # The programs run from this machine's files: Traefik alone would be an image of 266 MB.

@@ -34,14 +34,29 @@ def join(host: Host, via: Host, role: str, *flags: str) -> str:
 
 
 def create_swarm(hosts: Cluster, managers: int, heartbeat: str = "1s") -> None:
-    """Start all hosts and create a swarm in which the first `managers` hosts are managers."""
+    """Start all hosts, and return when they form a settled swarm with that many managers."""
     start_all(hosts)
     first, *others = hosts
     init_swarm(first, "--dispatcher-heartbeat", heartbeat)
     with ThreadPoolExecutor(len(hosts)) as pool:
         roles = ["manager"] * (managers - 1) + ["worker"] * (len(hosts) - managers)
         list(pool.map(lambda pair: join(pair[0], first, pair[1]), zip(others, roles, strict=True)))
-    wait_for_managers(first, managers)
+    wait_until_settled(hosts, managers)
+
+
+def wait_until_settled(hosts: Cluster, managers: int) -> None:
+    """Wait until every manager knows the others and the leader, and every node can take tasks.
+
+    A join returns earlier. Without this wait, each test would have to expect a half-built swarm.
+    """
+    for manager in hosts[:managers]:
+        wait_for_managers(manager, managers)
+
+    def are_ready() -> bool:
+        states = [node["Status"]["State"] for node in hosts[0].get("/nodes")]
+        return states == ["ready"] * len(hosts)
+
+    wait_until(are_ready, "all nodes to be ready", ELECTION_TIMEOUT_S)
 
 
 def nodes(manager: Host) -> dict[str, dict[str, Any]]:

@@ -20,18 +20,21 @@ from tests import xdist_worker
 
 # The factor for all timeouts. It is raised on slow, emulated machines.
 TIMEOUT_SCALE = float(os.environ.get("SKEP_TEST_PATIENCE", "1"))
-# Polling is slower there too, and must not starve the awaited work.
-_POLL_INTERVAL_S = 0.01 * TIMEOUT_SCALE
+# Most polls start a process, so they slow down: they must not starve the awaited work.
+_FIRST_POLL_INTERVAL_S = 0.01 * TIMEOUT_SCALE
+_MAX_POLL_INTERVAL_S = 0.1 * TIMEOUT_SCALE
 
 
 def wait_until(condition: Callable[[], bool], what: str, timeout_s: float = 20.0) -> None:
     """Wait until the condition holds. On a timeout, fail with a message that names `what`."""
     deadline = time.monotonic() + timeout_s * TIMEOUT_SCALE
+    interval_s = _FIRST_POLL_INTERVAL_S
     while not condition():
         if time.monotonic() > deadline:
             message = f"timed out waiting for {what}"
             raise AssertionError(message)
-        time.sleep(_POLL_INTERVAL_S)
+        time.sleep(interval_s)
+        interval_s = min(1.5 * interval_s, _MAX_POLL_INTERVAL_S)
 
 
 def answers_ping(path: Path) -> bool:

@@ -17,6 +17,7 @@ from tests.integration.node.node import Node, answers_ping, wait_until
 from tests.integration.node.systemd_machine import SystemdMachine
 from tests.manual.pages import example
 from tests.source_packages import check_installed_dashboard
+from tests.suite.namespaces import machine_network
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -198,8 +199,8 @@ def test_package_takes_over_a_running_node_of_the_first_release(machine: Systemd
 
 @pytest.fixture(scope="module")
 def builder() -> Iterator[Node]:
-    """Yield a daemon that has built the image."""
-    with with_busybox(new_node()) as node:
+    """Yield a daemon that has built the image, whose steps fetch Debian's packages."""
+    with machine_network(), with_busybox(new_node()) as node:
         build_image(node, "skep")
         yield node
 

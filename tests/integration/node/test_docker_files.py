@@ -186,7 +186,7 @@ def test_service_mounts_dockers_paths_without_warning(node):
 
 def test_dockerd_refuses_to_start_while_its_containers_are_covered(node):
     if (dockerd := find_dockerd(REFERENCE_DIRECTORY)) is None:
-        pytest.skip("needs the dockerd of packaging/other_builders.sh")
+        pytest.skip("needs dockerd: packaging/other_builders.sh")
     command = [*node.enter, "timeout", "60", dockerd, "--iptables=false", "--bridge=none"]
     variables = {**os.environ, "PATH": path_with(REFERENCE_DIRECTORY)}
 
