@@ -65,7 +65,7 @@ def run(initial_config: DaemonConfig, read_config: ConfigReader) -> None:
     """
     _set_up_logs(initial_config)
     faulthandler.enable()  # a crash in C code would otherwise leave no trace
-    os.environ.update(initial_config.proxies)  # read by requests to registries and by `docker info`
+    os.environ.update(initial_config.proxies)  # read by outbound calls and by `docker info`
     # Otherwise gRPC runs its fork handlers for every child process that the daemon starts.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
     sys.setswitchinterval(_SWITCH_INTERVAL_S)

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import ssl
-import urllib.request
 from collections.abc import Mapping
 from http import HTTPStatus
-from http.client import HTTPException
 from typing import Final, TypeVar
 from urllib.parse import urlencode, urlsplit
 
@@ -15,13 +12,15 @@ from msgspec import Struct
 
 from api.errors import Unauthenticated
 from api.oidc import ProviderUnavailable, build_discovery_url, decode_metadata, is_secure_url
-from api.trust import add_ca_certificates, allow_partial_chain
+from api.outbound.blocking import NoResponse, send
+from api.outbound.core.senders import describe_foreign, is_foreign
+from api.outbound.timeouts import LOGIN_TIMEOUT_S
+from api.outbound.tls import NoCaCertificate, create_client_context
 from api.types.providers import LoginProvider, ProviderMetadata
 from process.printable import sanitize_line
 
 T = TypeVar("T")
 
-_TIMEOUT_S: Final = 30
 _MAX_RESPONSE_BYTES: Final = 1 << 20
 
 
@@ -49,14 +48,13 @@ class ProviderClient:
     It follows no redirect, so that a code or token reaches no other host.
     """
 
-    def __init__(self, provider: LoginProvider, timeout_s: float = _TIMEOUT_S) -> None:
+    def __init__(self, provider: LoginProvider, timeout_s: float = LOGIN_TIMEOUT_S) -> None:
         self.provider = provider
         self._timeout_s = timeout_s
-        self._opener = urllib.request.OpenerDirector()
-        self._opener.add_handler(urllib.request.ProxyHandler())
-        self._opener.add_handler(urllib.request.HTTPHandler())
-        self._opener.add_handler(urllib.request.HTTPSHandler(context=_create_context(provider.CA)))
-        self._opener.add_handler(urllib.request.UnknownHandler())
+        try:
+            self._tls = create_client_context(provider.CA.encode())
+        except NoCaCertificate as error:
+            raise ProviderUnavailable(provider.Name, str(error)) from None
 
     def discover(self) -> ProviderMetadata:
         """Return the provider's endpoints."""
@@ -81,24 +79,24 @@ class ProviderClient:
     def _send(self, url: str, data: bytes | None, headers: Mapping[str, str]) -> bytes:
         if not is_secure_url(url):
             raise ProviderUnavailable(self.provider.Name, "an endpoint is missing, or not HTTPS")
-        headers = {"Accept": "application/json", "User-Agent": "skep", **headers}
-        request = urllib.request.Request(url, data, headers)  # noqa: S310 - checked above
+        headers = {"Accept": "application/json", **headers}
         try:
-            with self._opener.open(request, timeout=self._timeout_s) as response:
-                status, content = response.status, response.read(_MAX_RESPONSE_BYTES + 1)
-        except OSError as error:
-            raise self._fail(url, str(getattr(error, "reason", None) or error)) from None
-        except (HTTPException, ValueError) as error:  # the text may quote a header
-            raise self._fail(url, f"invalid request or response ({type(error).__name__})") from None
-        if len(content) > _MAX_RESPONSE_BYTES:
-            raise self._fail(url, f"the response is larger than {_MAX_RESPONSE_BYTES} bytes")
+            response = send(
+                url, data, headers,
+                tls=self._tls, timeout_s=self._timeout_s, max_bytes=_MAX_RESPONSE_BYTES,
+            )  # fmt: skip
+        except NoResponse as error:
+            raise self._fail(url, str(error)) from None
+        status = response.status
+        if is_foreign(response, has_own_format=not response.is_html):
+            raise self._fail(url, describe_foreign(response))
         if status == HTTPStatus.OK:
-            return bytes(content)
+            return response.body
         try:
-            refusal = msgspec.json.decode(content, type=_ErrorResponse)
+            refusal = msgspec.json.decode(response.body, type=_ErrorResponse)
         except ValueError:
             refusal = None
-        if refusal is None or data is None or status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        if refusal is None or data is None or not _is_verdict(status, refusal.error):
             raise self._fail(url, f"status {status}")
         raise ProviderRefused(self.provider.Name, refusal.error, refusal.error_description or "")
 
@@ -113,10 +111,8 @@ class ProviderClient:
         return ProviderUnavailable(self.provider.Name, f"{address}: {reason}")
 
 
-def _create_context(ca_pem: str) -> ssl.SSLContext:
-    if not ca_pem:
-        return ssl.create_default_context()
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    add_ca_certificates(context, ca_pem.encode())
-    allow_partial_chain(context)
-    return context
+def _is_verdict(status: int, code: str) -> bool:
+    """Return whether an error is OAuth's. Gateways also send JSON with a field `error`."""
+    if status == HTTPStatus.TOO_MANY_REQUESTS:
+        return code == "slow_down"
+    return status != HTTPStatus.NOT_FOUND and status < HTTPStatus.INTERNAL_SERVER_ERROR

@@ -8,6 +8,7 @@ from http import HTTPStatus
 from urllib.parse import urlsplit, urlunsplit
 
 from api.errors import InvalidArgument
+from api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
 from api.types.registry import AuthConfig
 from process.ttl_cache import TtlCache
 from registry.core.auth import (
@@ -23,6 +24,7 @@ from registry.core.auth import (
 )
 from registry.core.endpoints import RegistryEndpoint
 from registry.core.errors import (
+    ForeignResponse,
     NoCredentials,
     RegistryBusy,
     RegistryRefused,
@@ -131,6 +133,12 @@ class Authorizer:
             endpoint, method, token_url, headers, form
         ) as response:
             if response.status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
+                head = OutboundResponse(response.status, response.headers)
+                is_page = response.content_type == "text/html"
+                # A server with Basic authentication may send its 401 as a page.
+                is_own = response.status == HTTPStatus.UNAUTHORIZED or not is_page
+                if is_foreign(head, has_own_format=is_own):
+                    raise ForeignResponse(realm, describe_foreign(head))
                 raise TokenRequestDenied
             if response.status != HTTPStatus.OK:
                 is_temporary = response.status >= 500 or response.status == 429

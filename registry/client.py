@@ -12,15 +12,19 @@ import aiohttp
 import msgspec
 
 from api.errors import InvalidArgument
+from api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
 from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
 from registry.core.auth import basic_auth_header, registry_domain
 from registry.core.digest import algorithm_of, digest_of
 from registry.core.endpoints import RegistryEndpoint
 from registry.core.errors import (
+    ForeignResponse,
     LoginFailed,
+    RegistryBusy,
     RegistryRefused,
     RegistryUnreachable,
+    is_registry_ping,
 )
 from registry.core.link_header import parse_next_page_query
 from registry.core.manifest import MAX_MANIFEST_BYTES, Descriptor
@@ -44,6 +48,7 @@ Result = TypeVar("Result")
 _MAX_TAG_LIST_BYTES = 8 << 20
 _MAX_SEARCH_BYTES = 1 << 20
 _MANIFEST_ATTEMPTS = 3
+_MAX_PING_BYTES = 64 << 10
 _CONTENT_RANGE = re.compile(r"bytes (\d+)-\d+/(?:\d+|\*)")
 
 
@@ -112,9 +117,11 @@ class HttpRegistry:
         async def read() -> FetchedPage | None:
             headers = {"Accept": accept}
             async with self._requests.get(reference, path, auth, headers, absent) as response:
+                if response.status in absent:
+                    return None
                 body = await read_body_prefix(response, max_bytes + 1)
                 link = ", ".join(response.headers.getall("Link", []))
-            return None if response.status in absent else FetchedPage(body[: max_bytes + 1], link)
+            return FetchedPage(body[: max_bytes + 1], link)
 
         return await self._retry_briefly(read)
 
@@ -206,15 +213,22 @@ class HttpRegistry:
 
     async def _login(self, endpoint: RegistryEndpoint, url: str, auth: AuthConfig) -> str:
         async with await self._requests.session.request(endpoint, "GET", url, {}) as response:
-            if response.status == HTTPStatus.OK:
-                return ""
             challenges = response.headers.getall("WWW-Authenticate", [])
+            with translate_errors(url):
+                body = await read_body_prefix(response, _MAX_PING_BYTES)
+        received = OutboundResponse(response.status, response.headers, body)
+        if is_foreign(received, has_own_format=is_registry_ping(received)):
+            raise ForeignResponse(url, describe_foreign(received))
+        if response.status == HTTPStatus.OK:
+            return ""
         try:
             authorizer = self._requests.authorizer
             identity_token = ""
             if not auth.identitytoken:
                 identity_token = await authorizer.fetch_identity_token(endpoint, challenges, auth)
             header = await authorizer.authorize(endpoint, "", auth, challenges, url)
+        except RegistryBusy:
+            raise
         except RegistryRefused as error:
             raise LoginFailed(url, f"401 Unauthorized: {error.message}") from error
         headers = {"Authorization": header}

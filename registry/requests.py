@@ -11,6 +11,8 @@ from urllib.parse import urljoin, urlsplit
 import aiohttp
 
 from api.errors import Forbidden, NotFound, SkepError
+from api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
+from api.outbound.timeouts import READ_TIMEOUT_S
 from api.references import Reference
 from api.types.registry import AuthConfig
 from process.ttl_cache import TtlCache
@@ -18,11 +20,16 @@ from registry.authorizer import Authorizer
 from registry.core.auth import is_local_host
 from registry.core.endpoints import RegistryEndpoint
 from registry.core.errors import (
+    VERSION_HEADER,
+    ForeignResponse,
     NoCredentials,
     RegistryBusy,
     RegistryRefused,
     RegistryUnauthorized,
     RegistryUnreachable,
+    TooManyRequests,
+    has_error_code,
+    is_registry_ping,
     push_error,
     registry_error,
 )
@@ -30,7 +37,6 @@ from registry.hosts import RegistryHosts
 from registry.port import DelegatedAuth
 from registry.retry import with_retry_after
 from registry.session import (
-    READ_TIMEOUT_S,
     RegistrySession,
     read_body_prefix,
     translate_errors,
@@ -141,6 +147,7 @@ class RegistryRequests:
             with translate_errors(url):
                 if response.status not in request.expected:
                     body = await read_body_prefix(response, _MAX_ERROR_BODY_BYTES)
+                    await self._check_sender(endpoint, url, response, body)
                     raise with_retry_after(push_error(response.status, url, body), response)
                 yield response
         finally:
@@ -171,14 +178,49 @@ class RegistryRequests:
         """Send a GET to an endpoint; return a response with an expected status."""
         url = f"{endpoint.url}/v2/{reference.path}/{request.target}"
         response = await self._send(endpoint, url, request, None if endpoint.is_mirror else auth)
-        if response.status in request.expected:
+        # A registry may give a blob any media type, but only a proxy sends a manifest as a page.
+        is_page = response.content_type == "text/html" and not request.target.startswith("blobs/")
+        if response.status in _FOUND and not is_page:
             return response
         try:
             with translate_errors(url):
                 body = await read_body_prefix(response, _MAX_ERROR_BODY_BYTES)
         finally:
             response.close()
+        await self._check_sender(endpoint, url, response, body)
+        if response.status in request.expected:
+            return response
         raise with_retry_after(registry_error(reference, response.status, url, body), response)
+
+    async def _check_sender(
+        self, endpoint: RegistryEndpoint, url: str, response: aiohttp.ClientResponse, body: bytes
+    ) -> None:
+        """Reject a response that is not the registry's. Errors: RegistryBusy, RegistryUnreachable.
+
+        Some registries send errors without the specification's JSON. Such an error is the
+        registry's own if `/v2/` shows that the registry is there.
+        """
+        if response.status >= HTTPStatus.INTERNAL_SERVER_ERROR:  # an outage, whoever sent it
+            return
+        received = OutboundResponse(response.status, response.headers, body)
+        is_own = response.status not in _FOUND and (
+            has_error_code(body)
+            or VERSION_HEADER in response.headers
+            or await self._is_registry_there(endpoint)
+        )
+        if not is_foreign(received, has_own_format=is_own):
+            return
+        error = ForeignResponse(url, describe_foreign(received))
+        is_limit = response.status == HTTPStatus.TOO_MANY_REQUESTS
+        raise with_retry_after(TooManyRequests(error.message) if is_limit else error, response)
+
+    async def _is_registry_there(self, endpoint: RegistryEndpoint) -> bool:
+        url = f"{endpoint.url}/v2/"
+        probe = RegistryRequest("GET", url, "", _FOUND)
+        async with await self._follow_redirects(endpoint, url, probe, None) as response:
+            with translate_errors(url):
+                body = await read_body_prefix(response, _MAX_ERROR_BODY_BYTES)
+        return is_registry_ping(OutboundResponse(response.status, response.headers, body))
 
     async def _send(
         self,
@@ -238,7 +280,7 @@ class RegistryRequests:
         ) as response:
             needs_auth = response.status == HTTPStatus.UNAUTHORIZED
             challenges = response.headers.getall("WWW-Authenticate", []) if needs_auth else []
-        if response.status < HTTPStatus.INTERNAL_SERVER_ERROR:
+        if needs_auth or response.status == HTTPStatus.OK:  # another status may be a proxy's
             self._challenges.put(endpoint, challenges)
         return challenges
 

@@ -1,4 +1,4 @@
-"""The HTTP session for all registries: TLS, proxies, timeouts, and translation of errors."""
+"""The HTTP session for all registries, and the translation of its errors."""
 
 from __future__ import annotations
 
@@ -12,42 +12,28 @@ from urllib.parse import urlsplit
 
 import aiohttp
 
-from api.errors import InvalidArgument
 from api.exact_url import exact_url
+from api.outbound.certs_directory import CERTS_DIRECTORIES, CertsDirectory
+from api.outbound.route import get_proxies
+from api.outbound.session import NETWORK_ERRORS, OutboundSession, ProxyUse
+from api.outbound.timeouts import READ_TIMEOUT_S
 from api.url_credentials import redact_credentials
 from process.streams import read_within_limit
 from process.ttl_cache import TtlCache
-from registry.certificates import CERTS_DIRECTORIES, RegistryCertificates
 from registry.core.endpoints import RegistryEndpoint
 from registry.core.errors import RegistryRefused, RegistryUnreachable
-from registry.core.proxies import read_proxies, select_proxy
 
-READ_TIMEOUT_S = 60
-
-_CONNECT_TIMEOUT_S = 15
 _LOOKUP_TIMEOUT_S = 10
 _ADDRESSES_TTL_S = 60
 _NEGATIVE_TTL_S = 5
-_READ_BUFFER_BYTES = 1 << 20
 
 
 class RegistrySession:
-    """Sends individual HTTP requests. It must be created while the event loop is running.
-
-    Proxy settings are read from the environment; other ambient settings such as `.netrc` are not.
-    """
+    """Sends individual HTTP requests. It must be created while the event loop is running."""
 
     def __init__(self) -> None:
-        self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=0, limit_per_host=0, ttl_dns_cache=30),
-            cookie_jar=aiohttp.DummyCookieJar(),
-            auto_decompress=False,
-            trust_env=False,
-            read_bufsize=_READ_BUFFER_BYTES,
-            headers={"User-Agent": "skep", "Accept-Encoding": "identity"},
-        )
-        self._certificates = RegistryCertificates(CERTS_DIRECTORIES)
-        self._proxies = read_proxies(os.environ)
+        self._session = OutboundSession(ProxyUse.ALWAYS, is_transfer=True)
+        self._certificates = CertsDirectory(CERTS_DIRECTORIES)
         self._addresses: TtlCache[str, list[str]] = TtlCache(_ADDRESSES_TTL_S)
 
     async def close(self) -> None:
@@ -69,8 +55,8 @@ class RegistrySession:
         mapping as `content` is sent form-encoded.
         Errors:  RegistryUnreachable.
         """
-        proxy = self._select_proxy(url)
-        has_no_tls = url.startswith("http:") and proxy is None
+        with translate_errors(url):
+            has_no_tls = url.startswith("http:") and not get_proxies().applies_to(url)
         skip_verify = has_no_tls or (not endpoint.verify and endpoint.is_same_host(url))
         tls_context = await self._certificates.context_for(
             urlsplit(url).netloc, verify=not skip_verify
@@ -79,14 +65,10 @@ class RegistrySession:
             return await self._session.request(
                 method,
                 exact_url(url),
+                tls=tls_context,
                 headers=headers,
-                data=content,
-                allow_redirects=False,
-                ssl=tls_context,
-                proxy=proxy,
-                timeout=aiohttp.ClientTimeout(
-                    total=None, sock_connect=_CONNECT_TIMEOUT_S, sock_read=read_timeout_s
-                ),
+                body=content,
+                read_timeout_s=read_timeout_s,
             )
 
     async def addresses(self, host: str) -> list[str]:
@@ -94,7 +76,7 @@ class RegistrySession:
 
         Returns [] if requests to the host go through a proxy, or if the lookup fails or times out.
         """
-        if self._select_proxy(f"https://{host}"):
+        if get_proxies().applies_to(f"https://{host}"):
             return []
         addresses = self._addresses.get(host)
         if addresses is None:
@@ -109,19 +91,13 @@ class RegistrySession:
             self._addresses.put(host, addresses, _ADDRESSES_TTL_S if addresses else _NEGATIVE_TTL_S)
         return addresses
 
-    def _select_proxy(self, url: str) -> str | None:
-        try:
-            return select_proxy(self._proxies, url) or None
-        except InvalidArgument as error:
-            raise RegistryUnreachable(url, error.message) from error
-
 
 @contextmanager
 def translate_errors(url: str) -> Iterator[None]:
     """Convert network errors to RegistryUnreachable, with Docker's messages."""
     try:
         yield
-    except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
+    except NETWORK_ERRORS as error:
         raise RegistryUnreachable(url, _describe_error(error)) from error
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -15,11 +14,12 @@ from yarl import URL
 
 from api.errors import InvalidArgument, NotFound, SkepError, Unavailable
 from api.exact_url import exact_url
-from api.trust import allow_partial_chain
+from api.outbound.core.senders import OutboundResponse, describe_foreign, is_signed_by_proxy
+from api.outbound.route import get_proxies
+from api.outbound.session import OutboundSession, ProxyUse
+from api.outbound.tls import create_client_context
 from api.url_credentials import redact_credentials
-from registry.core.proxies import read_proxies, select_proxy
 
-_CONNECT_TIMEOUT_S, _READ_TIMEOUT_S = 15, 60
 _REDIRECT_STATUSES = frozenset({301, 302, 303, 307, 308})
 _MAX_REDIRECTS = 10
 
@@ -35,19 +35,13 @@ class UrlClient:
         self, url: str, headers: Mapping[str, str], authorization: str = ""
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Yield the response after all redirects, with its body as the server encoded it."""
-        timeout = aiohttp.ClientTimeout(
-            total=None, sock_connect=_CONNECT_TIMEOUT_S, sock_read=_READ_TIMEOUT_S
-        )
-        session = aiohttp.ClientSession(
-            timeout=timeout, auto_decompress=False, trust_env=False,
-            headers={"User-Agent": "skep", "Accept-Encoding": "identity"},
-        )  # fmt: skip
+        session = OutboundSession(ProxyUse.ALWAYS, is_transfer=True)
         async with session, await self._get(session, url, headers, authorization) as response:
             yield response
 
     async def _get(
         self,
-        session: aiohttp.ClientSession,
+        session: OutboundSession,
         url: str,
         headers: Mapping[str, str],
         authorization: str,
@@ -64,13 +58,8 @@ class UrlClient:
                     request_url.with_user(None),
                     authorization,
                 )
-            response = await session.get(
-                request_url,
-                headers=request_headers,
-                proxy=select_proxy(read_proxies(os.environ), target) or None,
-                ssl=await self._get_tls_context() if request_url.scheme == "https" else True,
-                allow_redirects=False,
-            )
+            tls = await self._get_tls_context() if request_url.scheme == "https" else None
+            response = await session.request("GET", request_url, tls=tls, headers=request_headers)
             if response.status not in _REDIRECT_STATUSES or "Location" not in response.headers:
                 return response
             response.close()
@@ -82,17 +71,21 @@ class UrlClient:
 
     async def _get_tls_context(self) -> ssl.SSLContext:
         if self._tls is None:
-            self._tls = await asyncio.to_thread(ssl.create_default_context)
-            allow_partial_chain(self._tls)
+            self._tls = await asyncio.to_thread(create_client_context)
         return self._tls
 
 
-def check_status(url: str, status: int) -> None:
+def check_status(url: str, response: aiohttp.ClientResponse) -> None:
     """Raise an error for any status but 200. Errors: NotFound, InvalidArgument, Unavailable."""
+    status, head = response.status, OutboundResponse(response.status, response.headers)
+    if is_signed_by_proxy(head):
+        raise Unavailable(f"failed to download {redact_credentials(url)}: {describe_foreign(head)}")
     if status == HTTPStatus.OK:
         return
     reason = HTTPStatus(status).phrase if status in set(HTTPStatus) else ""
     detail = f"invalid response status {status} {reason}".rstrip()
+    if response.url.scheme == "http" and get_proxies().applies_to(str(response.url)):
+        detail += ", from the server or from the proxy"  # a download has no format that would tell
     message = f"failed to download {redact_credentials(url)}: {detail}"
     if status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}:
         raise NotFound(message)

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
-import os
 import ssl
 from collections.abc import Mapping
 from typing import Final, Self
@@ -14,39 +12,39 @@ import aiohttp
 import msgspec
 
 from api.exact_url import exact_url
-from api.trust import add_ca_certificates, allow_partial_chain
+from api.outbound.certs_directory import CERTS_DIRECTORIES, CertsDirectory, UnusableCertificate
+from api.outbound.session import NETWORK_ERRORS, OutboundSession, ProxyUse, describe_failure
+from api.outbound.timeouts import CALL_TIMEOUT_S
+from api.outbound.tls import NoCaCertificate
 from process.streams import read_within_limit
 from vault.core.responses import VaultResponse, VaultToken, decode_response
 from vault.errors import VaultRefused, VaultUnavailable, VaultUnreachable
 
-_TIMEOUT_S: Final = 10.0
 _MAX_RESPONSE_BYTES: Final = 2 << 20
 _MAX_CONNECTIONS: Final = 16
-_REASONS: Final = (
-    (TimeoutError, "no response in time"),
-    (ssl.SSLError, "the TLS handshake failed"),
-    (aiohttp.ClientConnectorDNSError, "the name does not resolve"),
-    (aiohttp.ServerDisconnectedError, "it closed the connection"),
-)
 
 
 class VaultClient:
     """A pool of connections to one Vault. Close it, or use it with `async with`.
 
     ca_pem: the CAs of Vault's certificate; if empty, the system's CAs.
+    A client certificate comes from this machine's `certs.d`, as for a registry.
     """
 
     def __init__(
-        self, address: str, ca_pem: bytes = b"", namespace: str = "", timeout_s: float = _TIMEOUT_S
+        self,
+        address: str,
+        ca_pem: bytes = b"",
+        namespace: str = "",
+        timeout_s: float = CALL_TIMEOUT_S,
     ) -> None:
         self._address = address.rstrip("/")
-        self._ca_pem = ca_pem
+        self._certificates = CertsDirectory(CERTS_DIRECTORIES, ca_pem)
         self._headers = {"X-Vault-Request": "true"}  # Vault's agent and proxy may require it
         if namespace:
             self._headers["X-Vault-Namespace"] = namespace
         self._timeout_s = timeout_s
-        self._session: aiohttp.ClientSession | None = None
-        self._ssl_context: ssl.SSLContext | None = None
+        self._session: OutboundSession | None = None
 
     async def __aenter__(self) -> Self:
         return self
@@ -122,46 +120,40 @@ class VaultClient:
         query: Mapping[str, str] | None,
     ) -> VaultResponse:
         url = f"{self._address}/v1/{quote(path)}" + (f"?{urlencode(query)}" if query else "")
+        host = urlsplit(self._address).netloc.rpartition("@")[2]
+        tls = await self._load_tls_context(host)
         try:
-            session = await self._open_session()
-            async with session.request(
+            async with await self._open_session().request(
                 method,
                 exact_url(url),
-                data=None if body is None else msgspec.json.encode(body),
-                headers={"X-Vault-Token": token} if token else None,
-                ssl=self._ssl_context or True,
-                allow_redirects=False,
+                tls=tls,
+                headers=self._headers | ({"X-Vault-Token": token} if token else {}),
+                body=None if body is None else msgspec.json.encode(body),
+                timeout_s=self._timeout_s,
             ) as response:
                 status, content = response.status, await _read_body(path, response)
-        except (aiohttp.ClientError, OSError, ValueError) as error:
-            # The error's own text may contain the request's headers.
-            host = urlsplit(self._address).netloc.rpartition("@")[2]
-            raise VaultUnreachable(f"cannot reach Vault at {host}: {_describe(error)}") from None
+        except NETWORK_ERRORS as error:
+            reason = describe_failure(error)
+            raise VaultUnreachable(f"cannot reach Vault at {host}: {reason}") from None
         return decode_response(path, status, content)
 
-    async def _open_session(self) -> aiohttp.ClientSession:
-        if self._ssl_context is None and self._address.lower().startswith("https:"):
-            self._ssl_context = await asyncio.to_thread(_create_ssl_context, self._ca_pem)
+    async def _load_tls_context(self, host: str) -> ssl.SSLContext | None:
+        if not self._address.lower().startswith("https:"):
+            return None
+        try:
+            return await self._certificates.context_for(host, verify=True)
+        except NoCaCertificate:
+            raise VaultRefused("the CA for Vault contains no certificate in PEM format") from None
+        except UnusableCertificate as error:  # may last only until a renewal has written both files
+            raise VaultUnreachable(f"cannot reach Vault at {host}: {error.message}") from None
+
+    def _open_session(self) -> OutboundSession:
         if self._session is None:
-            self._session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(limit=_MAX_CONNECTIONS),
-                cookie_jar=aiohttp.DummyCookieJar(),
-                headers=self._headers,
-                timeout=aiohttp.ClientTimeout(total=self._timeout_s),
+            # Each read may create a lease, so none is repeated.
+            self._session = OutboundSession(
+                ProxyUse.IF_NEEDED, repeats_reads=False, max_connections=_MAX_CONNECTIONS
             )
-            # aiohttp repeats a GET on a broken connection, and each read may create a lease.
-            self._session._retry_connection = False  # noqa: SLF001 - it has no public switch
         return self._session
-
-
-def _create_ssl_context(ca_pem: bytes) -> ssl.SSLContext:
-    if not ca_pem:
-        return ssl.create_default_context()
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    if not add_ca_certificates(context, ca_pem):
-        raise VaultRefused("the CA for Vault contains no certificate in PEM format")
-    allow_partial_chain(context)
-    return context
 
 
 async def _read_body(path: str, response: aiohttp.ClientResponse) -> bytes:
@@ -171,18 +163,6 @@ async def _read_body(path: str, response: aiohttp.ClientResponse) -> bytes:
             f"Vault's response for {path} is larger than {_MAX_RESPONSE_BYTES} bytes"
         )
     return content
-
-
-def _describe(error: Exception) -> str:
-    if isinstance(error, aiohttp.ClientConnectorCertificateError):
-        reason = getattr(error.certificate_error, "verify_message", "invalid")
-        return f"its certificate is not trusted ({reason})"
-    for kind, reason in _REASONS:
-        if isinstance(error, kind):
-            return reason
-    if isinstance(error, OSError) and error.errno:
-        return os.strerror(error.errno).lower()
-    return f"invalid address or response ({type(error).__name__})"
 
 
 def _require_token(path: str, response: VaultResponse) -> VaultToken:

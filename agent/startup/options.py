@@ -27,7 +27,7 @@ class RuntimeOption(
 
 
 class ProxyOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):
-    """Proxies for requests to registries; they override the proxy environment variables."""
+    """Proxies for outbound calls; they override the proxy environment variables."""
 
     http_proxy: str = ""
     https_proxy: str = ""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import ssl
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
@@ -14,9 +13,12 @@ from typing import Final, TypeVar
 import aiohttp
 import msgspec
 from msgspec import Struct, field
+from yarl import URL
 
 from api.errors import InvalidArgument
 from api.http.bodies import build_json_decoder
+from api.outbound.session import NETWORK_ERRORS, OutboundSession, ProxyUse, describe_failure
+from api.outbound.tls import create_client_context, load_client_certificate
 from api.plugins.discovery import (
     ManagedAddress,
     NoSuchPlugin,
@@ -25,7 +27,6 @@ from api.plugins.discovery import (
     PluginTLSConfig,
     find_plugin,
 )
-from api.trust import allow_partial_chain
 from process.printable import sanitize_line
 from process.streams import read_within_limit
 
@@ -142,7 +143,7 @@ class PluginClient:
         except PluginError:
             self._endpoint = None
             raise
-        except (aiohttp.ClientError, OSError, ValueError) as error:
+        except NETWORK_ERRORS as error:
             self._endpoint = None
             raise PluginError(f"cannot reach the plugin: {_describe(error, timeout_s)}") from None
 
@@ -172,26 +173,18 @@ def _describe(error: Exception, timeout_s: float) -> str:
     """Describe an error without its own text, which may quote the address or the response."""
     if isinstance(error, TimeoutError):
         return f"no response within {timeout_s:g} s"
-    if isinstance(error, ssl.SSLError | aiohttp.ClientSSLError):
+    if isinstance(error, aiohttp.ClientSSLError):
         return "the TLS handshake failed"
-    if isinstance(error, aiohttp.ServerDisconnectedError):
-        return "it closed the connection"
-    if isinstance(error, OSError) and error.errno and error.errno > 0:
-        return os.strerror(error.errno).lower()
-    return f"invalid address or response ({type(error).__name__})"
+    return describe_failure(error)
 
 
 def _create_ssl_context(config: PluginTLSConfig) -> ssl.SSLContext:
     try:
-        context = ssl.create_default_context(cafile=config.CAFile or None)
+        context = create_client_context(ca_file=config.CAFile, verify=not config.InsecureSkipVerify)
         if config.CertFile:
-            # Without a password, OpenSSL would ask on the terminal for that of an encrypted key.
-            context.load_cert_chain(config.CertFile, config.KeyFile or None, password=b"")
+            load_client_certificate(context, config.CertFile, config.KeyFile)
     except OSError as error:
         raise PluginError(f"cannot load the files of TLSConfig: {error.strerror}") from error
-    allow_partial_chain(context)
-    if config.InsecureSkipVerify:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context
 
 
@@ -213,18 +206,14 @@ async def _post(
     endpoint: _Endpoint, method: str, request: bytes
 ) -> AsyncIterator[aiohttp.ClientResponse]:
     """Send a request on a new connection. The caller sets the time-out."""
-    connector = (
-        aiohttp.UnixConnector(endpoint.socket_path)
-        if endpoint.socket_path
-        else aiohttp.TCPConnector(ssl=endpoint.ssl_context or True)
-    )
     headers = {"Accept": _MEDIA_TYPE, "Content-Type": _MEDIA_TYPE}
     async with (
-        aiohttp.ClientSession(
-            connector=connector, headers=headers, timeout=aiohttp.ClientTimeout()
-        ) as session,
-        session.post(f"{endpoint.url}/{method}", data=request, allow_redirects=False) as response,
-    ):
+        OutboundSession(ProxyUse.NEVER, socket_path=endpoint.socket_path) as session,
+        await session.request(
+            "POST", URL(f"{endpoint.url}/{method}"),
+            tls=endpoint.ssl_context, headers=headers, body=request, read_timeout_s=None,
+        ) as response,
+    ):  # fmt: skip
         yield response
 
 

@@ -62,7 +62,7 @@ async def _download(
     try:
         with translate_errors(public_url):
             async with UrlClient().open(url, {}) as response:
-                check_status(public_url, response.status)
+                check_status(public_url, response)
                 progress.report_message(f"Downloading from {public_url}")
                 received, total = 0, response.content_length or 0
                 async for chunk in response.content.iter_any():

@@ -18,7 +18,9 @@ from cryptography import x509
 from msgspec import Struct, field
 
 from api.errors import Unavailable
-from api.trust import allow_partial_chain
+from api.outbound.core.senders import OutboundResponse
+from api.outbound.timeouts import SHORT_CALL_TIMEOUT_S
+from api.outbound.tls import create_client_context
 from api.types.swarm import ExternalCA
 from manager.core.objects.cluster import RootCA
 from pki.certificates import (
@@ -74,7 +76,9 @@ class CfsslIssuer:
     A CA's TLS certificate must chain to a root of the cluster or to a system root.
     """
 
-    def __init__(self, credentials: Callable[[], Credentials | None], timeout_s: float = 5) -> None:
+    def __init__(
+        self, credentials: Callable[[], Credentials | None], timeout_s: float = SHORT_CALL_TIMEOUT_S
+    ) -> None:
         self._credentials = credentials
         self._timeout_s = timeout_s
 
@@ -112,21 +116,21 @@ class CfsslIssuer:
     async def _post(self, url: str, payload: Mapping[str, object]) -> bytes:
         http = await asyncio.to_thread(_import_http_client)
         try:
-            status, content = await http.request(
-                "POST", url, payload, self._timeout_s, self._create_ssl_context()
+            context = await asyncio.to_thread(_create_ssl_context, self._credentials())
+            response: OutboundResponse = await http.request(
+                "POST", url, payload, self._timeout_s, context
             )
         except http.HttpRequestFailed as failure:
             raise _SigningFailed(str(failure)) from failure
-        return _parse_certificate(status, content)
+        return _parse_certificate(response.status, response.body)
 
-    def _create_ssl_context(self) -> ssl.SSLContext:
-        credentials = self._credentials()
-        context = ssl.create_default_context()
-        allow_partial_chain(context)
-        if credentials is not None:
-            context.load_verify_locations(cadata=credentials.roots.decode())
-            load_credentials(context, credentials)
-        return context
+
+def _create_ssl_context(credentials: Credentials | None) -> ssl.SSLContext:
+    if credentials is None:
+        return create_client_context()
+    context = create_client_context(credentials.roots, keeps_system_cas=True)
+    load_credentials(context, credentials)
+    return context
 
 
 def _import_http_client() -> ModuleType:

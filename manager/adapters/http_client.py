@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import os
+import json
 import ssl
 from collections.abc import Mapping
 from functools import lru_cache
@@ -11,7 +11,9 @@ from functools import lru_cache
 import aiohttp
 
 from api.exact_url import exact_url
-from api.trust import allow_partial_chain
+from api.outbound.core.senders import OutboundResponse
+from api.outbound.session import NETWORK_ERRORS, OutboundSession, ProxyUse, describe_failure
+from api.outbound.tls import create_client_context
 from manager.core.credentials import NO_CREDENTIALS, HttpCredentials
 from process.streams import read_within_limit
 
@@ -31,9 +33,9 @@ async def request(
     *,
     form: Mapping[str, str] | None = None,
     credentials: HttpCredentials = NO_CREDENTIALS,
-    proxy: str = "",
-) -> tuple[int, bytes]:
-    """Send a request with `payload` as JSON, or with `form`; return the status and body.
+    proxy_use: ProxyUse = ProxyUse.IF_NEEDED,
+) -> OutboundResponse:
+    """Send a request with `payload` as JSON, or with `form`.
 
     Redirects are not followed, so credentials reach no other host.
     Errors:  HttpRequestFailed.
@@ -44,43 +46,25 @@ async def request(
             target = target.with_user(None)  # only one Authorization header is allowed
         if context is None and target.scheme == "https":
             context = await asyncio.to_thread(_create_ssl_context, credentials.ca_certificates)
+        headers = dict(credentials.headers)
+        if payload is not None and "content-type" not in map(str.lower, headers):
+            headers["Content-Type"] = "application/json"
+        body = form if payload is None else json.dumps(payload).encode()
         async with (
-            aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=timeout_s)) as session,
-            session.request(
-                method,
-                target,
-                json=payload,
-                data=form,
-                headers=credentials.headers,
-                ssl=context or True,
-                allow_redirects=False,
-                proxy=proxy or None,
+            OutboundSession(proxy_use) as session,
+            await session.request(
+                method, target, tls=context, headers=headers, body=body, timeout_s=timeout_s
             ) as response,
         ):
-            return response.status, await _read_body(response)
-    except TimeoutError as error:
-        raise HttpRequestFailed("no answer in time") from error
-    except aiohttp.ClientConnectorError as error:
-        raise HttpRequestFailed(str(error)) from error  # names only host and port
-    except (aiohttp.ClientError, OSError, ValueError) as error:
-        # The text of these errors may contain the full URL, including credentials.
-        raise HttpRequestFailed(_describe(error)) from None
-
-
-def _describe(error: Exception) -> str:
-    if isinstance(error, aiohttp.ClientHttpProxyError):
-        return f"the proxy answered with status {error.status}"
-    if isinstance(error, OSError) and error.errno and not isinstance(error, ssl.SSLError):
-        return os.strerror(error.errno)
-    return f"invalid address or answer ({type(error).__name__})"
+            return await session.describe(response, await _read_body(response))
+    except NETWORK_ERRORS as error:
+        raise HttpRequestFailed(describe_failure(error)) from None
 
 
 @lru_cache(maxsize=32)
 def _create_ssl_context(ca_pem: str) -> ssl.SSLContext:
     """Return a TLS context that trusts only the given CAs, or the system CAs if none are given."""
-    context = ssl.create_default_context(cadata=ca_pem or None)
-    allow_partial_chain(context)
-    return context
+    return create_client_context(ca_pem.encode())
 
 
 async def _read_body(response: aiohttp.ClientResponse) -> bytes:

@@ -16,13 +16,15 @@ import msgspec
 from msgspec import Raw, Struct, field
 
 from api.errors import InvalidArgument, Unavailable
+from api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
+from api.outbound.timeouts import CALL_TIMEOUT_S
 from manager.core.credentials import NO_CREDENTIALS, HttpCredentials
 
-_TIMEOUT_S = 10.0
 _SUCCESS_STATUSES = range(200, 300)
 _RETRYABLE_STATUSES = frozenset({408, 429, 502, 503, 504})
 """Statuses of an overloaded server, or of a proxy in front of it: these are not rejections."""
 _UNAUTHORIZED_STATUSES = frozenset({401, 403})
+_QUERY_ERROR_STATUSES = frozenset({400, 422})
 _MIN_SERVER_ERROR_STATUS = 500
 _MAX_GET_LENGTH = 2000
 _INFO_PREFIX = "PromQL info:"
@@ -39,6 +41,7 @@ class _QueryData(Struct, rename="camel"):
 
 
 class _QueryResponse(Struct, rename="camel"):
+    status: str = ""
     data: _QueryData | None = None
     error: str = ""
     warnings: list[str] | None = field(default_factory=list)
@@ -52,11 +55,20 @@ class HttpMetricsProvider:
         self, server: str, query: str, credentials: HttpCredentials = NO_CREDENTIALS
     ) -> float | None:
         """Run a PromQL instant query; return its value, or None if there is no data."""
-        status, content = await _send_query(server, query, credentials)
+        received = await _send_query(server, query, credentials)
+        status = received.status
         if status in _UNAUTHORIZED_STATUSES:
             raise Unavailable(f"{_safe_host(server)} refuses access with status {status}")
         try:
-            response = msgspec.json.decode(content, type=_QueryResponse)
+            response = msgspec.json.decode(received.body, type=_QueryResponse)
+            # Gateways send JSON too, even with a field `error`.
+            is_own = (
+                response.data is not None
+                or response.status == "error"
+                or (status in _QUERY_ERROR_STATUSES and bool(response.error))
+            )
+            if is_foreign(received, has_own_format=is_own):
+                raise Unavailable(f"{_safe_host(server)}: {describe_foreign(received)}")
             if response.error or status not in _SUCCESS_STATUSES:
                 raise InvalidArgument(
                     credentials.redact(response.error)
@@ -74,7 +86,10 @@ class HttpMetricsProvider:
         credentials: HttpCredentials = NO_CREDENTIALS,
     ) -> str:
         """POST the rollout to a webhook; return the rejection reason, or "" for a 2xx status."""
-        status, _ = await _request("POST", webhook, credentials, body=rollout)
+        response = await _request("POST", webhook, credentials, body=rollout)
+        status = response.status
+        if is_foreign(response):
+            raise Unavailable(f"{_safe_host(webhook)}: {describe_foreign(response)}")
         if status in _RETRYABLE_STATUSES:
             raise Unavailable(f"{_safe_host(webhook)} answers with status {status}")
         return "" if status in _SUCCESS_STATUSES else f"status {status}"
@@ -83,14 +98,17 @@ class HttpMetricsProvider:
         self, address: str, body: Mapping[str, object], credentials: HttpCredentials
     ) -> None:
         """Send a notification."""
-        status, _ = await _request("POST", address, credentials, body=body)
+        response = await _request("POST", address, credentials, body=body)
+        status = response.status
+        if is_foreign(response) or (status not in _SUCCESS_STATUSES and response.is_html):
+            raise Unavailable(f"{_safe_host(address)}: {describe_foreign(response)}")
         if status not in _SUCCESS_STATUSES:
             is_retryable = status in _RETRYABLE_STATUSES or status >= _MIN_SERVER_ERROR_STATUS
             error_class = Unavailable if is_retryable else InvalidArgument
             raise error_class(f"{_safe_host(address)} answers with status {status}")
 
 
-async def _send_query(server: str, query: str, credentials: HttpCredentials) -> tuple[int, bytes]:
+async def _send_query(server: str, query: str, credentials: HttpCredentials) -> OutboundResponse:
     """Send a query with GET, which all proxies allow, or with POST if the URL would be too long."""
     base, _, parameters = server.partition("?")
     url = f"{base.rstrip('/')}/api/v1/query"
@@ -148,12 +166,12 @@ async def _request(
     *,
     body: Mapping[str, object] | None = None,
     form: Mapping[str, str] | None = None,
-) -> tuple[int, bytes]:
+) -> OutboundResponse:
     http = await asyncio.to_thread(import_module, "manager.adapters.http_client")
     try:
-        status, content = await http.request(
-            method, url, body, _TIMEOUT_S, form=form, credentials=credentials
+        response: OutboundResponse = await http.request(
+            method, url, body, CALL_TIMEOUT_S, form=form, credentials=credentials
         )
     except http.HttpRequestFailed as error:
         raise Unavailable(f"{_safe_host(url)}: {error}") from error
-    return status, content
+    return response

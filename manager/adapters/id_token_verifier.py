@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import os
 from http import HTTPStatus
-from typing import Final
 
-from api.errors import InvalidArgument
 from api.oidc import ProviderUnavailable
+from api.outbound.session import ProxyUse
+from api.outbound.timeouts import SHORT_CALL_TIMEOUT_S
 from api.types.providers import Provider
 from manager.access.oidc.key_cache import KeyCache
 from manager.adapters.http_client import HttpRequestFailed, request
 from manager.core.credentials import HttpCredentials
 from process.clock import Clock
-from registry.core.proxies import read_proxies, select_proxy
-
-_TIMEOUT_S: Final = 5.0
 
 
 def create_verifier(clock: Clock) -> KeyCache:
@@ -27,12 +23,16 @@ async def _fetch_document(provider: Provider, url: str) -> bytes:
     """Return up to a megabyte, without following redirects. Errors: ProviderUnavailable."""
     credentials = HttpCredentials(ca_certificates=provider.CA)
     try:
-        proxy = select_proxy(read_proxies(os.environ), url)
-        status, content = await request(
-            "GET", url, None, _TIMEOUT_S, credentials=credentials, proxy=proxy
+        response = await request(
+            "GET",
+            url,
+            None,
+            SHORT_CALL_TIMEOUT_S,
+            credentials=credentials,
+            proxy_use=ProxyUse.ALWAYS,
         )
-    except (HttpRequestFailed, InvalidArgument) as error:
+    except HttpRequestFailed as error:
         raise ProviderUnavailable(provider.Name, f"{url}: {error}") from error
-    if status != HTTPStatus.OK:
-        raise ProviderUnavailable(provider.Name, f"{url} answered with status {status}")
-    return content
+    if response.status != HTTPStatus.OK:
+        raise ProviderUnavailable(provider.Name, f"{url} answered with status {response.status}")
+    return response.body

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import ssl
+import json
+from base64 import urlsafe_b64encode
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -12,16 +13,26 @@ from typing import Any
 import requests
 from acme import challenges, client, crypto_util, errors, messages
 from cryptography import x509
+from josepy.json_util import field
 from josepy.jwa import ES256
 from josepy.jwk import JWKEC
-from requests.adapters import HTTPAdapter
 
+from api.outbound.core.senders import OutboundResponse, describe_foreign, is_foreign
+from api.outbound.requests_session import create_session, describe_root_cause
+from api.outbound.timeouts import ACME_TIMEOUT_S
+from api.outbound.tls import create_client_context
 from manager.gateway.core.acme_settings import CA, AcmeSettings
 from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalInfo
 
-_TIMEOUT_S = 15
+_ERROR_PREFIXES = ("urn:ietf:params:acme:error:", "urn:acme:error:")
 # After these errors the same request may succeed, so the order is kept.
 _TRANSIENT_ERRORS = frozenset({"badNonce", "serverInternal", "rateLimited"})
+
+
+class _RenewalOrder(messages.NewOrder):
+    """An order that names the certificate that it replaces (RFC 9773, section 5)."""
+
+    replaces: str = field("replaces")
 
 
 class AcmeClient:
@@ -30,20 +41,31 @@ class AcmeClient:
     def __init__(self, settings: AcmeSettings, account_key: bytes) -> None:
         self._settings = settings
         self._network = client.ClientNetwork(
-            JWKEC.load(account_key), alg=ES256, user_agent="skep", timeout=_TIMEOUT_S
+            JWKEC.load(account_key), alg=ES256, user_agent="skep", timeout=ACME_TIMEOUT_S
         )
-        self._network.session.mount("https://", _ExtraRootsAdapter(settings.ca))
+        self._network.session = create_session(
+            create_client_context(settings.ca.encode(), keeps_system_cas=True)
+        )
         # Record each response, since the library's exceptions omit its status and headers.
         self._network.session.hooks["response"].append(self._record_response)
         self._last_response: requests.Response | None = None
         self._client: client.ClientV2 | None = None
 
-    def place_order(self, host: str) -> str:
+    def place_order(self, host: str, replaced_pem: bytes = b"") -> str:
         """Create an order for a certificate; return the order's URL."""
+        identifiers = [messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host)]
         with self._translate_errors():
-            identifier = messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host)
-            order = messages.NewOrder(identifiers=[identifier])
-            return self._post(self._get_client().directory["newOrder"], order).headers["Location"]
+            directory = self._get_client().directory
+        if "renewalInfo" in directory.to_partial_json() and (
+            replaces := _compute_certificate_id(replaced_pem)
+        ):
+            try:
+                return self._create_order(_RenewalOrder(identifiers=identifiers, replaces=replaces))
+            except AcmeError as error:
+                # An earlier order may have named this certificate, or another account owns it.
+                if not error.is_refusal:
+                    raise
+        return self._create_order(messages.NewOrder(identifiers=identifiers))
 
     def read_order(self, url: str) -> OrderProgress:
         """Return an order's progress. An invalid order raises AcmeError with the CA's reason."""
@@ -71,7 +93,10 @@ class AcmeClient:
     def download(self, url: str) -> bytes:
         """Return the chain of a valid order in PEM."""
         with self._translate_errors():
-            return self._post(url).content
+            response = self._post(url)
+            if is_foreign(received := _to_outbound(response), has_own_format=not received.is_html):
+                raise AcmeError(self._describe_foreign(received))
+            return response.content
 
     def fetch_renewal_info(self, pem: bytes) -> RenewalInfo:
         """Fetch a certificate's ACME Renewal Information (ARI, RFC 9773)."""
@@ -81,6 +106,10 @@ class AcmeClient:
                 return RenewalInfo()
             retry_after_s = self._parse_retry_after_s() or RenewalInfo().retry_after_s
             return RenewalInfo(int(renew_at.timestamp()) * 10**9, retry_after_s)
+
+    def _create_order(self, order: messages.NewOrder) -> str:
+        with self._translate_errors():
+            return self._post(self._get_client().directory["newOrder"], order).headers["Location"]
 
     def _read_challenge(self, order: messages.Order) -> OrderProgress:
         [url] = order.authorizations
@@ -159,45 +188,64 @@ class AcmeClient:
         directory = self._settings.directory
         if isinstance(error, requests.exceptions.SSLError):
             return AcmeError(
-                f"TLS to {directory} failed ({_describe_root_cause(error)}): see the label {CA}"
+                f"TLS to {directory} failed ({describe_root_cause(error)}): see the label {CA}"
             )
         if isinstance(error, OSError) and not isinstance(error, requests.JSONDecodeError):
-            return AcmeError(f"cannot reach {directory}: {_describe_root_cause(error)}")
-        status = 0 if self._last_response is None else self._last_response.status_code
-        is_refusal, retry_after_s = (
-            400 <= status < 500 and status != 429,
-            self._parse_retry_after_s(),
+            return AcmeError(f"cannot reach {directory}: {describe_root_cause(error)}")
+        if self._last_response is None:
+            return AcmeError(f"{directory} gave no ACME response ({type(error).__name__})")
+        response, retry_after_s = _to_outbound(self._last_response), self._parse_retry_after_s()
+        problem = _parse_problem(response.body)
+        if problem is None or is_foreign(response, has_own_format=True):
+            return AcmeError(self._describe_foreign(response), retry_after_s=retry_after_s)
+        is_refusal = (
+            400 <= response.status < 500
+            and response.status != 429
+            and problem.code not in _TRANSIENT_ERRORS
         )
-        if isinstance(error, messages.Error):
-            is_refusal = is_refusal and error.code not in _TRANSIENT_ERRORS
-            return AcmeError(
-                _describe_error(error), is_refusal=is_refusal, retry_after_s=retry_after_s
-            )
-        reason = f"{directory} gave no ACME response (status {status}, {type(error).__name__})"
-        return AcmeError(reason, is_refusal=is_refusal, retry_after_s=retry_after_s)
+        return AcmeError(
+            _describe_error(problem), is_refusal=is_refusal, retry_after_s=retry_after_s
+        )
+
+    def _describe_foreign(self, response: OutboundResponse) -> str:
+        return f"{self._settings.directory} gave no ACME response: {describe_foreign(response)}"
 
 
-class _ExtraRootsAdapter(HTTPAdapter):
-    """Trusts extra root CAs in addition to the system's; `requests` only accepts a CA file."""
+def _to_outbound(response: requests.Response) -> OutboundResponse:
+    return OutboundResponse(response.status_code, response.headers, response.content)
 
-    def __init__(self, roots: str) -> None:
-        super().__init__()
-        self._context = ssl.create_default_context()
-        if roots:
-            self._context.load_verify_locations(cadata=roots)
 
-    def build_connection_pool_key_attributes(self, *args: Any, **kwargs: Any) -> Any:
-        host_params, pool_kwargs = super().build_connection_pool_key_attributes(*args, **kwargs)
-        return host_params, {**pool_kwargs, "ssl_context": self._context}
+def _parse_problem(body: bytes) -> messages.Error | None:
+    """Return the error in a body, if it has one of ACME's types.
+
+    The library takes any JSON object for an error, and ignores the body of a 409.
+    """
+    try:
+        document = json.loads(body)
+        if document["type"].startswith(_ERROR_PREFIXES):
+            return messages.Error(typ=document["type"], detail=str(document.get("detail") or ""))
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        pass
+    return None
+
+
+def _compute_certificate_id(pem: bytes) -> str:
+    """Return a certificate's identifier (RFC 9773, section 4.1); "" if it has none."""
+    try:
+        certificate = x509.load_pem_x509_certificate(pem)
+        authority = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier)
+    except (ValueError, x509.ExtensionNotFound):
+        return ""
+    if not authority.value.key_identifier:
+        return ""
+    serial = certificate.serial_number
+    parts = (
+        authority.value.key_identifier,
+        serial.to_bytes(serial.bit_length() // 8 + 1, signed=True),
+    )
+    return ".".join(urlsafe_b64encode(part).decode().rstrip("=") for part in parts)
 
 
 def _describe_error(error: messages.Error) -> str:
     kind = error.typ.rpartition(":")[2]
     return f"the CA returned an error: {error.detail or error.description or 'no reason'} ({kind})"
-
-
-def _describe_root_cause(error: BaseException) -> str:
-    while (cause := error.__cause__ or error.__context__) is not None:
-        error = cause
-    message = getattr(error, "verify_message", None) or getattr(error, "strerror", None)
-    return str(message or error)

@@ -15,8 +15,11 @@ class AcmeServer(Protocol):
     Errors:  AcmeError.
     """
 
-    def place_order(self, host: str) -> str:
-        """Create an order for a certificate; return the order's URL."""
+    def place_order(self, host: str, replaced_pem: bytes = b"") -> str:
+        """Create an order for a certificate; return the order's URL.
+
+        replaced_pem: the certificate of this CA that the order renews, if any.
+        """
         ...
 
     def read_order(self, url: str) -> OrderProgress:

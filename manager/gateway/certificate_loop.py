@@ -165,7 +165,9 @@ class CertificateLoop:
                 log.info("certificate.deleted", host=certificate.host)
 
     async def _place_order(self, certificate: Certificate, settings: AcmeSettings) -> None:
-        url = await self._call(settings, lambda acme: acme.place_order(certificate.host))
+        issued = certificate.issued
+        replaced = issued.pem if issued and issued.directory == settings.directory else b""
+        url = await self._call(settings, lambda acme: acme.place_order(certificate.host, replaced))
         order = PendingOrder(
             url=url, directory=settings.directory, key=generate_key(), placed_ns=self._now_ns()
         )

@@ -11,8 +11,10 @@ import msgspec
 from msgspec import Struct
 
 from api.errors import Internal, NotFound, SkepError, Unauthenticated
+from api.outbound.core.senders import OutboundResponse
 from api.references import Reference
 
+VERSION_HEADER = "Docker-Distribution-Api-Version"
 _MAX_MESSAGE_LENGTH = 1000
 
 
@@ -38,6 +40,13 @@ class RegistryBusy(RegistryRefused):
     """The registry is temporarily unavailable; `retry_after_s` is its Retry-After, if any."""
 
     retry_after_s: float | None = None
+
+
+class ForeignResponse(RegistryBusy):
+    """A proxy or another server responded in the registry's place."""
+
+    def __init__(self, url: str, reason: str) -> None:
+        super().__init__(f'no response from the registry for "{_redact_url(url)}": {reason}')
 
 
 class TooManyRequests(RegistryBusy):
@@ -122,6 +131,20 @@ def registry_error(reference: Reference, status: int, url: str, body: bytes) -> 
             return _error_for_status(reference, status, url, body)
         case _:
             return _ERRORS_BY_CODE.get(code, RegistryRefused)(cause)
+
+
+def has_error_code(body: bytes) -> bool:
+    """Return whether a body is an error in the specification's format."""
+    return bool(_parse_first_error(body)[0])
+
+
+def is_registry_ping(response: OutboundResponse) -> bool:
+    """Return whether a response to `GET /v2/` comes from a registry."""
+    if VERSION_HEADER in response.headers or has_error_code(response.body):
+        return True
+    if response.status == 401:
+        return "WWW-Authenticate" in response.headers
+    return response.status == 200 and not response.is_html
 
 
 def push_error(status: int, url: str, body: bytes) -> SkepError:

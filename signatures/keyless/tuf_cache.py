@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import fcntl
 import hashlib
+from collections.abc import Iterator
 from pathlib import Path
 
 import msgspec
@@ -15,23 +16,43 @@ from msgspec import Struct
 from msgspec.structs import replace
 from sigstore._internal.tuf import DEFAULT_TUF_URL
 from sigstore._utils import read_embedded
-from tuf.api.exceptions import DownloadError, RepositoryError
+from tuf.api.exceptions import DownloadError, DownloadHTTPError, RepositoryError
 from tuf.api.metadata import Metadata
+from tuf.ngclient.fetcher import FetcherInterface
 from tuf.ngclient.updater import Updater
-from tuf.ngclient.urllib3_fetcher import Urllib3Fetcher
 
+from api.outbound.requests_session import create_session, describe_root_cause
+from api.outbound.timeouts import TUF_TIMEOUT_S
+from api.outbound.tls import create_client_context
 from api.types.signers import SigstoreInstance
 from signatures.core.errors import VerificationUnavailable
 
 _TARGET = "trusted_root.json"
 _REFRESH_INTERVAL_S = 3600
-_SOCKET_TIMEOUT_S = 4
+_CHUNK_BYTES = 64 << 10
 
 
 class _CachedRoot(Struct, frozen=True, kw_only=True):
     text: str
     asked_s: float
     expires_s: float
+
+
+class _Fetcher(FetcherInterface):
+    """Downloads for the updater, which limits the size and verifies each file."""
+
+    def __init__(self) -> None:
+        self._session = create_session(create_client_context())
+
+    def _fetch(self, url: str) -> Iterator[bytes]:
+        try:
+            with self._session.get(url, stream=True, timeout=TUF_TIMEOUT_S) as response:
+                if not response.ok:
+                    status = response.status_code
+                    raise DownloadHTTPError(f"the response has status {status}", status)
+                yield from response.iter_content(_CHUNK_BYTES)
+        except OSError as error:
+            raise DownloadError(describe_root_cause(error)) from error
 
 
 def fetch_trusted_root(
@@ -77,7 +98,7 @@ def _refresh(mirror: str, first_root: bytes, directory: Path, now_s: float) -> _
         metadata_dir=str(directory),
         metadata_base_url=mirror,
         target_base_url=f"{mirror}/targets/",
-        fetcher=Urllib3Fetcher(socket_timeout=_SOCKET_TIMEOUT_S),
+        fetcher=_Fetcher(),
         bootstrap=first_root,
     )
     if (target := updater.get_targetinfo(_TARGET)) is None:

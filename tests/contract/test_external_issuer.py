@@ -190,7 +190,7 @@ async def test_unresponsive_ca_times_out(cfssl: FakeCfssl) -> None:
 
     cfssl.respond = wait
 
-    with pytest.raises(ExternalIssuerFailed, match="no answer in time"):
+    with pytest.raises(ExternalIssuerFailed, match="no response in time"):
         await new_issuer(timeout_s=0.2).issue(
             cfssl.external_cas(), cfssl.root.certificate, new_csr(new_key()), MANAGER
         )

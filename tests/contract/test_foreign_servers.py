@@ -49,4 +49,6 @@ async def test_download_trusts_an_intermediate_ca(url: str, tmp_path: Path) -> N
 
 
 async def test_manager_trusts_an_intermediate_ca_and_keeps_escapes(url: str) -> None:
-    assert await http_client.request("GET", url, None, 60) == (200, TARGET.encode())
+    response = await http_client.request("GET", url, None, 60)
+
+    assert (response.status, response.body) == (200, TARGET.encode())

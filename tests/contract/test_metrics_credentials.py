@@ -57,7 +57,7 @@ async def test_https_server_needs_its_private_ca_and_the_token(tmp_path: Path) -
         with pytest.raises(Unavailable, match="refuses access with status 401"):
             await http.query(address, "a", parse_credentials(ca))
         for untrusting in (TOKEN, parse_credentials(other_ca + b"s3cret")):
-            with pytest.raises(Unavailable, match="certificate verify failed"):
+            with pytest.raises(Unavailable, match="its certificate is not trusted"):
                 await http.query(address, "a", untrusting)
 
 

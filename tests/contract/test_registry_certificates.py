@@ -11,9 +11,9 @@ import pytest
 import pytest_asyncio
 from aiohttp import ClientConnectorCertificateError, ClientSession, web
 
+from api.outbound.certs_directory import CertsDirectory, UnusableCertificate
 from api.references import parse_normalized
 from engine.settings import LiveSettings, Settings
-from registry.certificates import RegistryCertificates, UnusableCertificate
 from registry.core.errors import RegistryUnreachable
 from registry.lazy import LazyRegistry
 from tests.certificates import make_certificates
@@ -89,7 +89,7 @@ async def test_client_certificate_is_presented_once_installed(
 async def test_ca_is_trusted_only_for_its_host(host: str, keys: Path, tmp_path: Path) -> None:
     """The CA is added to the system's CAs, and only for that host."""
     install_keys(tmp_path / host, keys, ("ca.pem", "ca.crt"))
-    certificates = RegistryCertificates([tmp_path])
+    certificates = CertsDirectory([tmp_path])
 
     context = await certificates.context_for(host, verify=True)
 
@@ -115,8 +115,8 @@ async def test_partial_chain_is_trusted(keys: Path, tmp_path: Path, trusted: str
     async with serve(context) as address:
         install_keys(tmp_path / address, keys, (trusted, "ca.crt"), ("ext", "a.crt"))
         (tmp_path / address / "empty.crt").touch()
-        tls = await RegistryCertificates([tmp_path]).context_for(address, verify=True)
-        default_tls = await RegistryCertificates([]).context_for(address, verify=True)
+        tls = await CertsDirectory([tmp_path]).context_for(address, verify=True)
+        default_tls = await CertsDirectory([]).context_for(address, verify=True)
         url = f"https://{address}/v2/x/manifests/latest"
 
         async with ClientSession() as session:
@@ -132,7 +132,7 @@ async def test_broken_certificate_in_bundle_is_skipped(keys: Path, tmp_path: Pat
     bundle = broken + b"words\n" + (keys / "ca.pem").read_bytes()
     (tmp_path / "host" / "ca.crt").write_bytes(bundle)
 
-    context = await RegistryCertificates([tmp_path]).context_for("host", verify=True)
+    context = await CertsDirectory([tmp_path]).context_for("host", verify=True)
 
     assert ((("commonName", "ca"),),) in [
         certificate["subject"] for certificate in context.get_ca_certs()
@@ -153,4 +153,4 @@ async def test_incomplete_key_pair_is_reported(
     install_keys(tmp_path / "host", keys, *names)
 
     with pytest.raises(UnusableCertificate, match=message):
-        await RegistryCertificates([tmp_path]).context_for("host", verify=True)
+        await CertsDirectory([tmp_path]).context_for("host", verify=True)

@@ -38,6 +38,7 @@ class FakeOrder:
     host: str
     status: OrderStatus = OrderStatus.CHALLENGED
     chain: bytes = b""
+    replaced_pem: bytes = b""
 
 
 class FakeAcmeServer:
@@ -53,9 +54,9 @@ class FakeAcmeServer:
         self.failing: set[str] = set()
         self.advice = RenewalInfo()
 
-    def place_order(self, host: str) -> str:
+    def place_order(self, host: str, replaced_pem: bytes = b"") -> str:
         self._check()
-        self.orders.append(FakeOrder(host))
+        self.orders.append(FakeOrder(host, replaced_pem=replaced_pem))
         return str(len(self.orders) - 1)
 
     def read_order(self, url: str) -> OrderProgress:

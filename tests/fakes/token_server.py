@@ -58,7 +58,7 @@ class TokenRegistry:
             link = self.links.get(request.path_qs)
             headers = {"Link": f'<{link}>; rel="next"'} if link else {}
             return web.Response(body=content, content_type=kind, headers=headers)
-        return web.Response(status=404)
+        return web.Response(status=200 if request.path == "/v2/" else 404)
 
     async def _token(self, request: web.Request, authorization: str) -> web.Response:
         pair = base64.b64encode(f"{self.user}:{self.password}".encode()).decode()

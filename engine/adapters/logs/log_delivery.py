@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from api.errors import Internal, Unavailable
-from api.trust import allow_partial_chain
+from api.outbound.tls import create_client_context, load_client_certificate
 from engine.adapters.logs.datagram_connection import DatagramConnection
 from engine.adapters.logs.log_growth import LogWriteWatcher
 from engine.adapters.logs.stream_connection import StreamConnection
@@ -79,13 +79,9 @@ class RemoteLogDelivery:
 
 def _create_tls_context(options: TlsOptions) -> ssl.SSLContext:
     """Return the TLS settings of a client. Errors: OSError, including ssl.SSLError."""
-    context = ssl.create_default_context(cafile=options.ca or None)
-    allow_partial_chain(context)
+    context = create_client_context(ca_file=options.ca, verify=options.verify)
     if options.cert:
-        context.load_cert_chain(options.cert, options.key or None)
-    if not options.verify:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
+        load_client_certificate(context, options.cert, options.key)
     return context
 
 

@@ -21,6 +21,7 @@ from weakref import WeakValueDictionary
 from msgspec import Struct
 
 from api.errors import InvalidArgument, NotFound, Unsupported
+from api.outbound.route import build_curl_environment
 from api.url_credentials import redact_credentials, strip_credentials
 from engine.adapters.openat2 import open_beneath
 from engine.adapters.tree_delete import delete_tree_best_effort
@@ -258,7 +259,7 @@ def _build_git_environment(remote: str, credentials: GitCredentials) -> dict[str
     environment = {
         name: value for name, value in os.environ.items() if _INHERITED_ENV.fullmatch(name)
     }
-    environment |= {
+    environment |= build_curl_environment(remote) | {
         "HOME": "/nonexistent", "LC_ALL": "C", "GIT_CONFIG_NOSYSTEM": "1",
         "GIT_CONFIG_GLOBAL": "/dev/null", "GIT_TERMINAL_PROMPT": "0", "GIT_ASKPASS": "false",
         "GIT_ALLOW_PROTOCOL": _TRANSPORTS, "GIT_SSH_COMMAND": shlex.join(ssh),

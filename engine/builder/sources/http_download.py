@@ -82,7 +82,7 @@ class HttpDownloader:
             async with self._client.open(source.url, headers, authorization) as response:
                 if response.status == HTTPStatus.NOT_MODIFIED and cached is not None:
                     return cached
-                check_status(source.url, response.status)
+                check_status(source.url, response)
                 return await self._receive(key, source, response, progress)
 
     async def _receive(

@@ -62,9 +62,10 @@ class PendingOrder(Struct, frozen=True, kw_only=True):
 class OrderFailure(Struct, frozen=True, kw_only=True):
     """The last of `count` consecutive failed orders.
 
+    An outage during a series of refusals changes only `reason` and `retry_after_ns`.
     settings:       a digest of the ACME settings of that attempt.
     is_refusal:     the CA rejected the order; otherwise it sent no usable response.
-    retry_after_ns: the earliest time of the next attempt, from the CA's Retry-After header.
+    retry_after_ns: the earliest time of the next attempt, as the CA's Retry-After header sets it.
     """
 
     reason: str

@@ -178,18 +178,30 @@ def with_failure(
 ) -> Certificate:
     """Record a failed attempt. A transient error keeps the order, and a refusal discards it."""
     previous = certificate.failure
-    is_repeated = previous and (previous.settings, previous.is_refusal) == (
-        settings.digest,
-        error.is_refusal,
-    )
-    failure = OrderFailure(
-        reason=str(error),
-        at_ns=now_ns,
-        count=previous.count + 1 if previous and is_repeated else 1,
-        settings=settings.digest,
-        is_refusal=error.is_refusal,
-        retry_after_ns=now_ns + min(int(error.retry_after_s * _SECOND_NS), _MAX_RETRY_AFTER_NS),
-    )
+    if previous is not None and previous.settings != settings.digest:
+        previous = None
+    retry_after_ns = now_ns + min(int(error.retry_after_s * _SECOND_NS), _MAX_RETRY_AFTER_NS)
+    if previous is not None and previous.is_refusal and not error.is_refusal:
+        # A rate limit or an outage must not end the series of refusals, or their back-off would
+        # start again. The pause equals the outage's age, and so doubles without a count.
+        since_ns = (
+            certificate.order.placed_ns
+            if certificate.order
+            else compute_retry_time_ns(replace(previous, retry_after_ns=0), settings, 0)
+        )
+        pause_ns = min(max(now_ns - since_ns, _MIN_OUTAGE_BACKOFF_NS), _MAX_OUTAGE_BACKOFF_NS)
+        retry_after_ns = max(retry_after_ns, now_ns + pause_ns)
+        failure = replace(previous, reason=str(error), retry_after_ns=retry_after_ns)
+    else:
+        is_repeated = previous is not None and previous.is_refusal == error.is_refusal
+        failure = OrderFailure(
+            reason=str(error),
+            at_ns=now_ns,
+            count=previous.count + 1 if previous and is_repeated else 1,
+            settings=settings.digest,
+            is_refusal=error.is_refusal,
+            retry_after_ns=retry_after_ns,
+        )
     order = certificate.order
     should_discard_order = error.is_refusal or (
         order is not None and now_ns > order.placed_ns + 24 * _HOUR_NS

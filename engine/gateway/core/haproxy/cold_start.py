@@ -23,7 +23,9 @@ end
 core.register_action("wait_for_task", {{"http-req"}}, function(txn)
     local http, grpc, serial = txn:get_var("txn.plan"):match("~(.-)~(.-)~.-~wait~(%d+)~")
     txn:set_var("txn.waited", serial)
-    if txn.f:stopping() == 1 then
+    -- A number or a boolean, as tune.lua.bool-sample-conversion says from HAProxy 3.1 on.
+    local stopping = txn.f:stopping()
+    if stopping == 1 or stopping == true then
         -- After a reload, only the new worker learns of tasks. It gets requests without a plan.
         txn:unset_var("txn.plan")
     elseif (txn.f:nbsrv(http) == 0 or txn.f:nbsrv(grpc) == 0) and not has_left(txn.req)

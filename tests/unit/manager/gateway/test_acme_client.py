@@ -13,6 +13,7 @@ from threading import Thread
 
 import pytest
 from cryptography import x509
+from josepy.b64 import b64decode
 
 from manager.gateway.acme_client import AcmeClient
 from manager.gateway.acme_session import connect_acme, generate_account
@@ -27,12 +28,16 @@ CannedResponse = tuple[int, dict[str, str], str]
 
 
 @contextmanager
-def serve_on_loopback(respond: Callable[[str], CannedResponse]) -> Iterator[int]:
+def serve_on_loopback(
+    respond: Callable[[str], CannedResponse], bodies: list[bytes] | None = None
+) -> Iterator[int]:
     """Serve responses on the loopback interface, chosen by path; yield the port."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
-            self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            received = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            if bodies is not None:
+                bodies.append(received)
             status, headers, body = respond(self.path)
             self.send_response(status)
             for name, value in headers.items():
@@ -162,9 +167,73 @@ def test_rate_limit_gives_its_reason_and_retry_after(is_date):
     assert round(failure.value.retry_after_s / DAY_S) == 2
 
 
-@pytest.mark.parametrize("answer", [(503, {}, "<html>"), (200, {}, "[]"), (200, {}, "")])
+@pytest.mark.parametrize(
+    "answer",
+    [
+        (503, {}, "<html>"),
+        (200, {}, "[]"),
+        (200, {}, ""),
+        (404, {}, "404 page not found"),
+        (403, {}, "<html>"),
+        (404, {}, '{"message": "no Route matched"}'),
+        (400, {}, '{"type": "about:blank", "detail": "blocked"}'),
+    ],
+)
 def test_other_responses_count_as_an_outage(answer):
     with client_of(answer) as client, pytest.raises(AcmeError, match="no ACME response") as failure:
         client.place_order(HOST)
 
     assert not failure.value.is_refusal
+
+
+@pytest.mark.parametrize(
+    ("has_ari", "problem", "expected"),
+    [
+        (True, "", [True]),
+        (False, "", [False]),
+        (True, "alreadyReplaced", [True, False]),
+        (True, "unauthorized", [True, False]),
+    ],
+)
+def test_renewal_names_the_replaced_certificate_unless_the_ca_refuses(has_ari, problem, expected):
+    pem, bodies = make_certificate(HOST).pem, []
+    names = ("newNonce", "newAccount", "newOrder", *(["renewalInfo"] if has_ari else []))
+
+    def list_orders() -> list[dict]:
+        payloads = (json.loads(b64decode(json.loads(body)["payload"])) for body in bodies if body)
+        return [payload for payload in payloads if "identifiers" in payload]
+
+    def route(path: str) -> CannedResponse:
+        if path == "/dir":
+            return 200, {}, json.dumps({name: f"{base}/{name}" for name in names})
+        headers = {"Replay-Nonce": "AAAA", "Location": f"{base}/created"}
+        if path == "/newOrder" and problem and "replaces" in list_orders()[-1]:
+            status = 409 if problem == "alreadyReplaced" else 403
+            return status, headers, json.dumps({"type": f"urn:ietf:params:acme:error:{problem}"})
+        return 201, headers, "{}"
+
+    with serve_on_loopback(route, bodies) as port:
+        base = f"http://127.0.0.1:{port}"
+        client = AcmeClient(AcmeSettings(directory=f"{base}/dir"), generate_account().key)
+        assert client.place_order(HOST, pem) == f"{base}/created"
+
+    certificate = x509.load_pem_x509_certificate(pem)
+    authority = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value
+    assert ["replaces" in order for order in list_orders()] == expected
+    if has_ari:
+        key_id, serial = map(b64decode, list_orders()[0]["replaces"].split("."))
+        assert key_id == authority.key_identifier
+        assert int.from_bytes(serial, signed=True) == certificate.serial_number
+
+
+@needs_pebble
+async def test_pebble_accepts_a_renewal_that_names_its_certificate(pebble_cluster):
+    cluster, _ = pebble_cluster
+    await cluster.services.create(https_spec(HOST, "acme"))
+    await cluster.until(cluster.served)
+    first = cluster.served()
+
+    cluster.services.advance(cluster.stored(HOST).issued.not_after_ns / 1e9 - time.time())
+    await cluster.until(lambda: cluster.served() != first)
+
+    assert cluster.stored(HOST).failure is None

@@ -52,6 +52,31 @@ def test_failures_back_off_and_only_refusals_end_the_order(error, times, step, p
     assert plan_next_step(after_failures(error, times), SETTINGS, NOW) == (step, NOW + pause_s * S)
 
 
+@pytest.mark.parametrize("between", [AcmeError("badNonce"), AcmeError("limit", retry_after_s=700)])
+def test_outage_between_refusals_does_not_reset_their_back_off(between):
+    certificate, now, refusals = ORDERED, NOW, 0
+    while now < NOW + 10 * DAY:
+        for error in (REFUSAL, between):
+            certificate = with_failure(certificate, error, SETTINGS, now)
+            _, now = plan_next_step(certificate, SETTINGS, NOW)
+        refusals += 1
+
+    assert certificate.failure.count == refusals < 50
+
+
+def test_outage_after_refusals_keeps_the_order_and_has_its_own_back_off():
+    now, pauses_s = NOW + DAY, []
+    certificate = replace(after_failures(REFUSAL, 20), order=replace(ORDER, placed_ns=now))
+    for _ in range(12):
+        certificate = with_failure(certificate, AcmeError("down"), SETTINGS, now)
+        step, due = plan_next_step(certificate, SETTINGS, NOW)
+        assert step is OrderStep.CONTINUE
+        pauses_s.append((due - now) // S)
+        now = due
+
+    assert pauses_s == [5, 5, 10, 20, 40, 80, 160, 320, 640, 1280, 1800, 1800]
+
+
 def test_changed_service_shortens_a_back_off_but_not_retry_after():
     limited = after_failures(AcmeError("limit", retry_after_s=9000), 9)
 

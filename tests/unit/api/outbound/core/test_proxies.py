@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from api.errors import InvalidArgument
-from registry.core.proxies import read_proxies, select_proxy
+from api.outbound.core.proxies import read_proxies, select_proxy
 
 PROXY = "http://proxy.lan:3128"
 

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from api.errors import InvalidArgument
 
-_DEFAULT_PORTS = {"http": 80, "https": 443}
+DEFAULT_PORTS = {"http": 80, "https": 443}
 
 _Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
@@ -35,37 +35,49 @@ class Proxies:
         """Omit the proxy URLs."""
         return f"Proxies(direct={self.direct})"
 
+    def applies_to(self, url: str) -> bool:
+        """Return whether a URL has a proxy. Loopback addresses never have one."""
+        if not self.http and not self.https:
+            return False
+        parts = urlsplit(url)
+        host = (parts.hostname or "").lower()
+        port = parts.port or DEFAULT_PORTS.get(parts.scheme, 0)
+        address = _parse_address(host)
+        if host == "localhost" or (address is not None and address.is_loopback):
+            return False
+        if any(_matches_no_proxy(entry, host, port, address) for entry in self.direct):
+            return False
+        return bool(self.https if parts.scheme == "https" else self.http)
 
-def read_proxies(environment: Mapping[str, str]) -> Proxies:
-    """Read HTTP_PROXY, HTTPS_PROXY and NO_PROXY, or their lower-case forms."""
+
+def read_proxies(environment: Mapping[str, str], *, reads_all_proxy: bool = False) -> Proxies:
+    """Read HTTP_PROXY, HTTPS_PROXY and NO_PROXY, or their lower-case forms.
+
+    reads_all_proxy: ALL_PROXY stands in for a missing variable, as in curl but not in Go.
+    """
 
     def get_variable(name: str) -> str:
         return (environment.get(name) or environment.get(name.lower()) or "").strip()
 
     entries = (entry.strip().lower() for entry in get_variable("NO_PROXY").split(","))
+    default = get_variable("ALL_PROXY") if reads_all_proxy else ""
     return Proxies(
-        get_variable("HTTP_PROXY"), get_variable("HTTPS_PROXY"), tuple(filter(None, entries))
+        get_variable("HTTP_PROXY") or default,
+        get_variable("HTTPS_PROXY") or default,
+        tuple(filter(None, entries)),
     )
 
 
 def select_proxy(proxies: Proxies, url: str) -> str:
     """Return the URL of the proxy for a URL, "" for none.
 
-    Requests to loopback addresses never use a proxy.
-
     Errors:  InvalidArgument if the proxy's scheme is not http or https.
     """
-    parts = urlsplit(url)
-    proxy = proxies.https if parts.scheme == "https" else proxies.http
-    host = (parts.hostname or "").lower()
-    port = parts.port or _DEFAULT_PORTS.get(parts.scheme, 0)
-    address = _parse_address(host)
-    if not proxy or host == "localhost" or (address is not None and address.is_loopback):
+    if not proxies.applies_to(url):
         return ""
-    if any(_matches_no_proxy(entry, host, port, address) for entry in proxies.direct):
-        return ""
+    proxy = proxies.https if urlsplit(url).scheme == "https" else proxies.http
     scheme, separator, _ = proxy.partition("://")
-    if separator and scheme.lower() not in _DEFAULT_PORTS:
+    if separator and scheme.lower() not in DEFAULT_PORTS:
         raise InvalidArgument(f"{scheme} proxies are not supported: name an HTTP proxy")
     return proxy if separator else f"http://{proxy}"
 

@@ -1,4 +1,4 @@
-"""Load the TLS certificates for registries from `certs.d`, as Docker does.
+"""Load the TLS certificates for registries and Vault from `certs.d`, as Docker does.
 
 `certs.d/<host>[:<port>]/` may hold `*.crt` (CAs, added to the system's trust store), and pairs of
 `*.cert` and `*.key` (client certificates). Changed files are reloaded, so the daemon needs no
@@ -15,7 +15,8 @@ from pathlib import Path
 import structlog
 
 from api.errors import Internal
-from api.trust import add_ca_certificates, allow_partial_chain
+from api.outbound.tls import create_client_context, load_client_certificate
+from api.trust import add_ca_certificates
 
 log = structlog.get_logger(__name__)
 
@@ -28,17 +29,21 @@ class UnusableCertificate(Internal):
     """A file in `certs.d` cannot be loaded."""
 
 
-class RegistryCertificates:
-    """Creates and caches the TLS context of each registry host."""
+class CertsDirectory:
+    """Creates and caches the TLS context of each host.
 
-    def __init__(self, roots: Sequence[Path]) -> None:
+    ca_pem: the only CAs to trust, in place of the system's and those of the directory.
+    """
+
+    def __init__(self, roots: Sequence[Path], ca_pem: bytes = b"") -> None:
         self._roots = roots
+        self._ca_pem = ca_pem
         self._contexts: dict[tuple[str, bool], tuple[_FileMtimes, ssl.SSLContext]] = {}
 
     async def context_for(self, host: str, *, verify: bool) -> ssl.SSLContext:
         """Return the context for `host:port`; hosts without a `certs.d` directory share a context.
 
-        Errors:  UnusableCertificate, naming the file.
+        Errors:  UnusableCertificate, naming the file; NoCaCertificate.
         """
         return await asyncio.to_thread(self._load_context, host, verify)
 
@@ -53,7 +58,7 @@ class RegistryCertificates:
         cached_mtimes, cached_context = self._contexts.get((host, verify), ((), None))
         if cached_context is not None and cached_mtimes == mtimes:
             return cached_context
-        context = _create_context(files, verify=verify)
+        context = _create_context(files, self._ca_pem, verify=verify)
         self._contexts[host, verify] = (mtimes, context)
         return context
 
@@ -68,20 +73,16 @@ class RegistryCertificates:
         return [file for file in paths if file.suffix in {".crt", ".cert", ".key"}]
 
 
-def _create_context(files: Sequence[Path], *, verify: bool) -> ssl.SSLContext:
-    # Loading the system's CAs takes 30 ms.
-    context = ssl.create_default_context() if verify else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    allow_partial_chain(context)
-    if not verify:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
+def _create_context(files: Sequence[Path], ca_pem: bytes, *, verify: bool) -> ssl.SSLContext:
+    context = create_client_context(ca_pem, verify=verify)
     for file in files:
         try:
             if file.suffix == ".crt":
-                if not add_ca_certificates(context, file.read_bytes()):
+                if not ca_pem and not add_ca_certificates(context, file.read_bytes()):
                     log.warning("registry.no_certificate_in_file", file=str(file))
             elif file.suffix == ".cert":
-                context.load_cert_chain(file, _get_paired_file(file, ".key", files))
+                key_file = _get_paired_file(file, ".key", files)
+                load_client_certificate(context, str(file), str(key_file))
             else:
                 _get_paired_file(file, ".cert", files)
         except OSError as error:

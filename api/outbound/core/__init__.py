@@ -1,0 +1,1 @@
+"""Decisions about outbound calls, without I/O."""

@@ -1,0 +1,75 @@
+"""Tell a server's own response from that of a proxy, load balancer or firewall on the way.
+
+Only a server's own response is its verdict. Callers treat a foreign response as an outage.
+
+Source:  RFC 9209 (Proxy-Status); RFC 6585, section 6 (status 511).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import Final
+
+_PROXY_STATUSES: Final = (
+    HTTPStatus.PROXY_AUTHENTICATION_REQUIRED,
+    HTTPStatus.NETWORK_AUTHENTICATION_REQUIRED,
+)
+# Traefik's response while a service has no healthy backend.
+_NO_ROUTE_BODY: Final = b"404 page not found"
+_PROXY_ERROR: Final = re.compile(r";\s*error=")
+_HTML_PAGE: Final = re.compile(rb"<(!doctype html|html|head|body|title|h1)[\s>]", re.IGNORECASE)
+_SNIFFED_BYTES: Final = 1024
+
+
+@dataclass(frozen=True, slots=True)
+class OutboundResponse:
+    """A response with its body, or the start of the body.
+
+    headers:    a mapping that ignores the case of names.
+    is_relayed: the request went to a proxy without TLS, so the proxy could write the response.
+    """
+
+    status: int
+    headers: Mapping[str, str] = field(default_factory=dict, repr=False)
+    body: bytes = field(default=b"", repr=False)
+    is_relayed: bool = False
+
+    @property
+    def is_html(self) -> bool:
+        """Whether the body is a web page. Many frameworks label any text as HTML."""
+        start = self.body[:_SNIFFED_BYTES].lstrip()
+        return start.startswith(b"<") and bool(_HTML_PAGE.search(start))
+
+
+def is_signed_by_proxy(response: OutboundResponse) -> bool:
+    """Return whether a proxy says, by status or header, that it wrote the response."""
+    return (
+        response.status in _PROXY_STATUSES
+        or "X-Squid-Error" in response.headers
+        or bool(_PROXY_ERROR.search(response.headers.get("Proxy-Status", "")))
+    )
+
+
+def is_foreign(response: OutboundResponse, *, has_own_format: bool | None = None) -> bool:
+    """Return whether something other than the server wrote a response.
+
+    has_own_format: whether the body is a message of the server's protocol. None if there is no
+    protocol, as for a webhook: then a response is the server's unless there is a sign against it.
+    """
+    if is_signed_by_proxy(response):
+        return True
+    if has_own_format is not None:
+        return not has_own_format
+    is_not_found = response.status == HTTPStatus.NOT_FOUND
+    if response.is_relayed:
+        return is_not_found or response.is_html
+    return is_not_found and response.body.strip() == _NO_ROUTE_BODY
+
+
+def describe_foreign(response: OutboundResponse) -> str:
+    """Describe a foreign response. Its body is left out, since error pages quote the URL."""
+    page = " and a web page" if response.is_html else ""
+    return f"a proxy or another server answered with status {response.status}{page}"
