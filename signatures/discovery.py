@@ -6,6 +6,9 @@
 Both lists of referrers are read: a registry that gained the API later has older signatures only
 in the tag. No list waits for another: a list that a mirror lacks is requested from Docker Hub,
 which may never respond.
+
+Referrers that are listed as other artifacts are read only if no signature was accepted, since
+Docker Hub counts each manifest as a pull.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine, Iterator, Sequence
 from contextlib import contextmanager
+from itertools import filterfalse
 
 from api.errors import SkepError
 from registry.core.link_header import parse_next_page_query
@@ -25,6 +29,7 @@ from signatures.core.proof import Proof, SignatureFormat, describe_layer
 from signatures.repository import Document, Repository
 
 _MAX_PARALLEL_REQUESTS = 8
+_SIGNATURES_TIME_SHARE = 0.25
 _ACCEPT_MANIFEST = ", ".join(ACCEPTED_MANIFESTS)
 
 
@@ -45,15 +50,26 @@ class SignatureSearch:
         self._seen_referrers: set[str] = set()
         self._proofs: list[Proof] = []
         self._has_update = asyncio.Event()
+        self._others: list[Descriptor] = []
+        self._are_proofs_rejected = asyncio.Event()
         self._is_done = False
 
     async def run(self, timeout_s: float) -> None:
         """Collect the signatures that the registry delivers in time."""
         try:
-            async with asyncio.timeout(timeout_s):
-                await _run_all(
-                    self._search_signature_tag(), self._search_referrers_tag(), self._search_api()
+            async with asyncio.timeout(timeout_s), asyncio.TaskGroup() as group:
+                lists = group.create_task(
+                    _run_all(
+                        self._search_signature_tag(),
+                        self._search_referrers_tag(),
+                        self._search_api(),
+                    )
                 )
+                # A list that hangs must not keep the other lists' referrers from being read.
+                await asyncio.wait([lists], timeout=timeout_s * _SIGNATURES_TIME_SHARE)
+                await self._fetch_others()
+                await lists
+                await self._fetch_others()
         except TimeoutError:
             self.failure = self.failure or VerificationUnavailable(
                 f"the registry did not deliver the signatures within {timeout_s:g} s"
@@ -64,6 +80,7 @@ class SignatureSearch:
     async def take_proofs(self) -> list[Proof]:
         """Wait for signatures, and return each only once; return [] when `run` has ended."""
         while not self._proofs and not self._is_done:
+            self._are_proofs_rejected.set()  # the caller asks again only then
             self._has_update.clear()
             await self._has_update.wait()
         proofs, self._proofs = self._proofs, []
@@ -110,7 +127,15 @@ class SignatureSearch:
         referrers = self._limit(artifacts.order_referrers(listed), "referrers")
         unseen = [item for item in referrers if item.digest not in self._seen_referrers]
         self._seen_referrers.update(item.digest for item in unseen)
-        await _run_all(*map(self._fetch_referrer, unseen))
+        self._others += filter(artifacts.is_other_artifact, unseen)
+        await _run_all(*map(self._fetch_referrer, filterfalse(artifacts.is_other_artifact, unseen)))
+
+    async def _fetch_others(self) -> None:
+        """Read the other referrers, since clients list signatures under wrong types."""
+        if self._others:
+            await self._are_proofs_rejected.wait()
+            others, self._others = self._others, []
+            await _run_all(*map(self._fetch_referrer, others))
 
     async def _fetch_referrer(self, referrer: Descriptor) -> None:
         with self._record_problems(describe_layer("referrer", referrer.digest)):
@@ -130,6 +155,7 @@ class SignatureSearch:
         content = await self._read_content("blobs", layer, "*/*")
         proof = Proof(format=signature_format, content=content, annotations=annotations)
         self._proofs.append(proof)
+        self._are_proofs_rejected.clear()
         self._has_update.set()
         return True
 

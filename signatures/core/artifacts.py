@@ -60,7 +60,7 @@ def order_referrers(referrers: Sequence[Descriptor]) -> list[Descriptor]:
     None is left out, because clients write wrong artifact types into the index of the tag.
     """
     distinct = {referrer.digest: referrer for referrer in reversed(referrers)}
-    return sorted(distinct.values(), key=_is_other_artifact)
+    return sorted(distinct.values(), key=is_other_artifact)
 
 
 def detect_format(manifest: Manifest, layer: Descriptor) -> SignatureFormat | None:
@@ -90,7 +90,8 @@ def check_content(content: bytes, descriptor: Descriptor) -> None:
         raise SignatureRejected("its content does not match its digest")
 
 
-def _is_other_artifact(referrer: Descriptor) -> bool:
+def is_other_artifact(referrer: Descriptor) -> bool:
+    """Return whether a referrer is listed as something else than a signature, such as an SBOM."""
     kind = referrer.artifactType or _EMPTY_TYPE
     predicate = referrer.annotations.get(_PREDICATE_ANNOTATION, SIGNATURE_PREDICATE)
     is_signature = kind.startswith((_BUNDLE_TYPE, _NOTATION_TYPE, _EMPTY_TYPE))

@@ -228,3 +228,26 @@ def test_malformed_manifest_gives_a_verdict_and_never_an_exception(path, positio
     repository.documents[path] = Document(body[:position] + damage + body[position + 1 :])
 
     assert asyncio.run(refusal(repository)).reasons
+
+
+@both_formats
+async def test_other_artifacts_are_read_only_without_an_accepted_signature(make):
+    sboms = [
+        {
+            "mediaType": "application/vnd.oci.image.manifest.v1+json",
+            "artifactType": "application/spdx+json",
+            "digest": digest_of(bytes([number])),
+            "size": 1,
+        }
+        for number in range(3)
+    ]
+    paths = {f"manifests/{sbom['digest']}" for sbom in sboms}
+    accepted, rejected = FakeRepository(make(KEY)), FakeRepository(make(new_key()))
+    for repository in (accepted, rejected):
+        repository.documents[REFERRERS] = Document(build_index(sboms))
+
+    await verify(accepted)
+    await refusal(rejected)
+
+    assert paths.isdisjoint(accepted.requests)
+    assert paths <= set(rejected.requests)
