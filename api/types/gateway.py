@@ -18,6 +18,12 @@ HTTPS_PORT: Final = 443
 COLD_START_TIMEOUT_S: Final = 60
 """How long a request waits for a task, if its route has `waits_for_task`."""
 
+MAX_PEM_BYTES: Final = 24 * 1024
+"""The limit of a chain with its key: a command and its payload must fit into HAProxy's buffer."""
+MAX_HOSTS_PER_LABEL: Final = 100
+MAX_CERTIFICATE_NAMES: Final = 2 * MAX_HOSTS_PER_LABEL
+"""A certificate serves a service's host names, and those of its previews."""
+
 LATENCY_BOUNDS_MS: Final = (
     *(1, 2, 3, 5, 7, 10, 15, 20, 30, 50, 75, 100, 150, 200, 250, 300, 400, 500, 750),
     *(1000, 1500, 2000, 3000, 5000, 10000, 30000),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
@@ -39,6 +40,7 @@ def make_certificate(
     days: float = 90,
     has_alternative_names: bool = True,
     is_authority: bool = False,
+    extra_extensions: Sequence[x509.ExtensionType] = (),
 ) -> WebCertificate:
     """Return a certificate for names or addresses; without an issuer it is its own root."""
     key = key or ec.generate_private_key(ec.SECP256R1())
@@ -64,7 +66,7 @@ def make_certificate(
         extensions.append(x509.BasicConstraints(ca=True, path_length=None))
     elif has_alternative_names:
         extensions.append(x509.SubjectAlternativeName(map(_general_name, names)))
-    for extension in extensions:
+    for extension in (*extensions, *extra_extensions):
         builder = builder.add_extension(extension, critical=False)
     leaf = builder.sign(signer, hashes.SHA256()).public_bytes(Encoding.PEM)
     return WebCertificate(

@@ -1,7 +1,7 @@
 """Admission checks for the label `skep.http.certificate` and the secrets that it names.
 
 A change to a service or a secret is rejected if it would leave a host name without a usable TLS
-certificate.
+certificate, or would replace a working certificate with one that clients reject.
 """
 
 from __future__ import annotations
@@ -15,14 +15,25 @@ from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.specs_in_use import specs_in_use
 from manager.core.store.transaction import Transaction
-from manager.gateway.core.certificate_label import CERTIFICATE, get_certificate_settings
+from manager.gateway.core.certificate_label import (
+    CERTIFICATE,
+    CertificateSettings,
+    get_certificate_settings,
+)
 from manager.gateway.core.certificate_secrets import (
     SecretCertificate,
-    describe_validity_error,
+    load_replaced_bundle,
     load_secret_certificate,
 )
 from manager.gateway.core.certificates import list_https_services, may_refer_to
 from manager.gateway.core.labels import PORT
+from manager.gateway.core.pem import CertificateBundle
+from manager.gateway.core.usability import (
+    find_regression,
+    list_caveats,
+    list_defects,
+    list_downgrades,
+)
 
 
 def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> list[str]:
@@ -41,7 +52,10 @@ def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None
     is_label_changed = stored is None or get_certificate_settings(stored.spec.Labels) != settings
     if certificate.bundle is None and is_label_changed:
         raise label_error(CERTIFICATE, certificate.error_message)
-    return warnings + _list_certificate_warnings(certificate, tx.now_ns)
+    replaced = _load_current_bundle(tx, stored, settings) if stored and is_label_changed else None
+    if regression := _describe_regression(certificate, replaced, tx.now_ns):
+        raise label_error(CERTIFICATE, regression)
+    return warnings + _list_certificate_warnings(certificate, replaced, tx.now_ns)
 
 
 def check_certificate_secret(tx: Transaction, secret: Secret) -> tuple[list[str], list[str]]:
@@ -55,13 +69,17 @@ def check_certificate_secret(tx: Transaction, secret: Secret) -> tuple[list[str]
     for service, certificate in _iter_service_certificates(tx, tx.services.by(label=PORT), secret):
         if secret.spec.Name not in certificate.secret_names:
             continue
-        if certificate.bundle is None:
+        replaced = load_replaced_bundle(tx, certificate, secret)
+        if problem := (
+            certificate.error_message
+            if certificate.bundle is None
+            else _describe_regression(certificate, replaced, tx.now_ns)
+        ):
             raise InvalidArgument(
-                f"service '{service.spec.Name}' cannot use this content for HTTPS: "
-                f"{certificate.error_message}"
+                f"service '{service.spec.Name}' cannot use this content for HTTPS: {problem}"
             )
         service_names.append(service.spec.Name)
-        warnings += _list_certificate_warnings(certificate, tx.now_ns)
+        warnings += _list_certificate_warnings(certificate, replaced, tx.now_ns)
     return service_names, list(dict.fromkeys(warnings))
 
 
@@ -88,11 +106,36 @@ def _iter_service_certificates(
                 yield service, load_secret_certificate(tx, spec, settings)
 
 
-def _list_certificate_warnings(certificate: SecretCertificate, now_ns: int) -> list[str]:
-    if certificate.error_message or certificate.bundle is None:
+def _load_current_bundle(
+    tx: Transaction, service: Service, new: CertificateSettings
+) -> CertificateBundle | None:
+    """Return the certificate from secrets that serves one of the new settings' host names now."""
+    settings = get_certificate_settings(service.spec.Labels)
+    if settings is None or settings.is_acme or set(settings.hosts).isdisjoint(new.hosts):
+        return None
+    return load_secret_certificate(tx, service.spec, settings).bundle
+
+
+def _describe_regression(
+    certificate: SecretCertificate, replaced: CertificateBundle | None, now_ns: int
+) -> str:
+    if replaced is None or certificate.bundle is None:
+        return ""
+    reason = find_regression(replaced, certificate.bundle, now_ns)
+    return reason and (
+        f"the certificate in {certificate.location} {reason}, and would replace one that works"
+    )
+
+
+def _list_certificate_warnings(
+    certificate: SecretCertificate, replaced: CertificateBundle | None, now_ns: int
+) -> list[str]:
+    if certificate.error_message or (bundle := certificate.bundle) is None:
         return [certificate.describe_error()]
-    validity_error = describe_validity_error(certificate.bundle, now_ns)
-    return [f"the certificate in {certificate.location} {validity_error}"] if validity_error else []
+    reasons = [*list_defects(bundle, now_ns), *list_caveats(bundle)]
+    if replaced is not None:
+        reasons += list_downgrades(replaced, bundle)
+    return [f"the certificate in {certificate.location} {reason}" for reason in reasons]
 
 
 def _iter_precedence_warnings(

@@ -104,6 +104,18 @@ def load_secret_certificate(
     return SecretCertificate(secret_names=names, error_message=error_message)
 
 
+def load_replaced_bundle(
+    state: View | Transaction, certificate: SecretCertificate, changed: Secret
+) -> CertificateBundle | None:
+    """Return the bundle that served before `changed`, a new version of one of its secrets."""
+    choices = [list_versions(state.secrets, name)[:-3:-1] for name in certificate.secret_names]
+    for secrets in product(*choices):
+        is_older = changed.id not in _list_ids(secrets)
+        if is_older and isinstance(bundle := _read_bundle(secrets, ()), CertificateBundle):
+            return bundle
+    return None
+
+
 def _list_ids(secrets: Sequence[Secret]) -> tuple[str, ...]:
     return tuple(secret.id for secret in secrets)
 

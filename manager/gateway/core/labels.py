@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
 from api.label_values import label_error, parse_duration, unquote
-from api.types.gateway import PORT_LABEL, HostRule, TaskProtocol
+from api.types.gateway import MAX_HOSTS_PER_LABEL, PORT_LABEL, HostRule, TaskProtocol
 
 PREFIX: Final = "skep.http."
 PORT: Final = PORT_LABEL
@@ -22,7 +22,7 @@ TRUSTED_PROXIES: Final = f"{PREFIX}trusted-proxies"
 DRAIN: Final = f"{PREFIX}drain"
 
 MAX_LABEL_LENGTH: Final = 4096
-MAX_ENTRIES: Final = 100
+MAX_ENTRIES: Final = MAX_HOSTS_PER_LABEL
 _MAX_PATH_LENGTH: Final = 200
 _MAX_NAME_LENGTH: Final = 253
 _DEFAULT_DRAIN_NS: Final = 30 * 10**9

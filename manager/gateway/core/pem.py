@@ -8,11 +8,13 @@ from __future__ import annotations
 import re
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Iterator, Sequence
+from datetime import datetime
+from functools import partial
 from math import lcm
 from typing import Final
 
 from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import (
@@ -22,6 +24,8 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 from msgspec import Struct
+
+from api.types.gateway import MAX_PEM_BYTES
 
 MAX_BYTES: Final = 64 * 1024
 _MIN_RSA_BITS: Final = 2048
@@ -52,12 +56,14 @@ class CertificateBundle(Struct, frozen=True, kw_only=True):
     """A certificate chain (leaf first) and its private key in PEM.
 
     The other fields are the subject names and the validity period of the leaf certificate.
+    unused_pairs: the number of further private keys with a certificate, which are left out.
     """
 
     pem: bytes
     names: tuple[str, ...]
     not_before_ns: int
     not_after_ns: int
+    unused_pairs: int = 0
 
     def __repr__(self) -> str:
         return f"CertificateBundle(names={self.names})"
@@ -78,7 +84,8 @@ def read_bundle(*texts: bytes) -> CertificateBundle:
             others = [
                 certificate for certificate in certificates if not _matches_key(certificate, key)
             ]
-            return _build_bundle(_build_chain(leaf, others), key)
+            unused_pairs = len({id(other) for c, other in pairs if not _matches_key(c, key)})
+            return _build_bundle(_build_chain(leaf, others), key, unused_pairs)
     except UnusablePem:
         raise
     except _PARSE_ERRORS:
@@ -142,23 +149,45 @@ def _matches_key(certificate: x509.Certificate, key: PrivateKeyTypes) -> bool:
 def _build_chain(
     leaf: x509.Certificate, others: Sequence[x509.Certificate]
 ) -> list[x509.Certificate]:
-    """Return the leaf, then each certificate's issuer, then the remaining certificates."""
+    """Return the leaf, then its issuers, then theirs. Unrelated certificates are left out.
+
+    Of several issuers with one name, such as cross-signed ones, the signer's latest comes first.
+    """
     chain, rest = [leaf], list(others)
-    while issuer := next(
-        (certificate for certificate in rest if certificate.subject == chain[-1].issuer), None
-    ):
-        chain.append(issuer)
-        rest.remove(issuer)
-    return chain + rest
+    for certificate in chain:  # grows on the way
+        if certificate.issuer == certificate.subject:
+            continue
+        issuers = [other for other in rest if other.subject == certificate.issuer]
+        if len(issuers) > 1:
+            issuers.sort(key=partial(_rank_issuer, certificate), reverse=True)
+        chain += issuers
+        rest = [other for other in rest if other not in issuers]
+    return chain
 
 
-def _build_bundle(chain: Sequence[x509.Certificate], key: PrivateKeyTypes) -> CertificateBundle:
+def _rank_issuer(certificate: x509.Certificate, issuer: x509.Certificate) -> tuple[bool, datetime]:
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (InvalidSignature, TypeError, *_PARSE_ERRORS):
+        return False, issuer.not_valid_after_utc
+    return True, issuer.not_valid_after_utc
+
+
+def _build_bundle(
+    chain: Sequence[x509.Certificate], key: PrivateKeyTypes, unused_pairs: int
+) -> CertificateBundle:
     for certificate in chain:
         _check_strength(certificate)
     leaf = chain[0]
+    pem = b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
+    pem += key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    if len(pem) > MAX_PEM_BYTES:
+        raise UnusablePem(
+            f"has a chain and key of {len(pem)} bytes; nodes serve at most {MAX_PEM_BYTES}"
+        )
     return CertificateBundle(
-        pem=b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
-        + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()),
+        pem=pem,
+        unused_pairs=unused_pairs,
         names=tuple(name.lower() for name in _read_subject_names(leaf)),
         not_before_ns=int(leaf.not_valid_before_utc.timestamp()) * 10**9,
         not_after_ns=int(leaf.not_valid_after_utc.timestamp()) * 10**9,

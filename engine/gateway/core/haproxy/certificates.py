@@ -8,13 +8,10 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.types.gateway import HostCertificate
+from api.types.gateway import MAX_CERTIFICATE_NAMES, MAX_PEM_BYTES, HostCertificate
 from engine.gateway.core.haproxy.validation import HOST_NAME
 
 CERTIFICATE_LIST: Final = "certificates.list"
-MAX_PEM_BYTES: Final = 24 * 1024
-"""A command and its payload must fit into one of HAProxy's buffers."""
-_MAX_NAMES: Final = 200
 _PEM_BLOCK = re.compile(
     rb"-----BEGIN (CERTIFICATE|(?:RSA |EC )?PRIVATE KEY)-----([A-Za-z0-9+/=\s]++)-----END \1-----"
 )
@@ -52,8 +49,8 @@ def certificate_path(certificate_id: str) -> str:
 def normalize(certificate: HostCertificate) -> NormalizedCertificate:
     """Return the certificate in HAProxy's form. Errors: ValueError, with the reason."""
     names = certificate.names
-    if not 0 < len(names) <= _MAX_NAMES or not all(map(HOST_NAME.fullmatch, names)):
-        raise ValueError(f"it needs 1 to {_MAX_NAMES} valid host names")
+    if not 0 < len(names) <= MAX_CERTIFICATE_NAMES or not all(map(HOST_NAME.fullmatch, names)):
+        raise ValueError(f"it needs 1 to {MAX_CERTIFICATE_NAMES} valid host names")
     blocks = [
         (kind.decode(), "".join(body.decode().split()))
         for kind, body in _PEM_BLOCK.findall(certificate.pem)

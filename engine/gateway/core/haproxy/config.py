@@ -158,6 +158,9 @@ tune.http.maxhdr 500
 tune.pattern.cache-size 0
 tune.ssl.cachesize 2000
 ssl-default-bind-options ssl-min-ver TLSv1.2
+.if version_atleast(3.2)
+tune.lua.bool-sample-conversion normal
+.endif
 lua-load {trailers.FILE}
 lua-load {cold_start.FILE}
 set-var proc.first_place rand({SAMPLE_RANGE - 1})

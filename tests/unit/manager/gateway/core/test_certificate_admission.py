@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from api.access.principal import SYSTEM
 from api.errors import InvalidArgument
+from api.types.gateway import MAX_PEM_BYTES
+from engine.gateway.core.haproxy.certificates import normalize
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_object
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.update import roll_back_service
+from manager.gateway.core.certificate_admission import check_certificate
+from manager.gateway.core.labels import MAX_ENTRIES
 from manager.secrets.core.retention import split_surplus
 from manager.secrets.queries import list_usage
 from manager.secrets.rotate import rotate_secret_or_config
 from tests.fakes.acme import https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS
-from tests.fakes.web_certificates import make_certificate
+from tests.fakes.web_certificates import WebCertificate, make_certificate
 
 HOST = "shop.example.com"
 FIRST, SECOND = (make_certificate(HOST, start_ns=NOW_NS) for _ in range(2))
@@ -195,3 +202,136 @@ async def test_hosts_are_plain_once_the_label_is_removed(cluster):
     await cluster.services.change(service_id, https_spec(HOST, None))
 
     assert cluster.served() == {}
+
+
+DAY_NS = 24 * 3600 * 10**9
+ROOT = make_certificate("root", is_authority=True, start_ns=NOW_NS)
+
+
+def make_authority(**options) -> WebCertificate:
+    return make_certificate("ca", issuer=ROOT, is_authority=True, **{"start_ns": NOW_NS, **options})
+
+
+ISSUER = make_authority()
+
+
+def issue(**options) -> WebCertificate:
+    return make_certificate(HOST, **{"issuer": ISSUER, "start_ns": NOW_NS, **options})
+
+
+def replace_issuer(certificate: WebCertificate, chain: bytes) -> bytes:
+    return certificate.chain.removesuffix(ISSUER.chain) + chain + certificate.key
+
+
+WORKING = issue()
+SIGNING_ONLY = x509.KeyUsage(False, False, False, False, False, True, True, False, False)  # noqa: FBT003 - nine flags
+WORSE = {
+    "expired at": issue(start_ns=NOW_NS - 91 * DAY_NS).pem,
+    "is not valid before": issue(start_ns=NOW_NS + DAY_NS).pem,
+    "lacks serverAuth": issue(
+        extra_extensions=[x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])]
+    ).pem,
+    "lacks digitalSignature": issue(extra_extensions=[SIGNING_ONLY]).pem,
+    "intermediate certificate that expired": issue(
+        issuer=make_authority(start_ns=NOW_NS - 91 * DAY_NS)
+    ).pem,
+    "not signed by the intermediate": replace_issuer(issue(), make_authority().chain),
+    "lacks the intermediate": replace_issuer(issue(), b""),
+}
+
+
+@pytest.fixture
+async def serving(cluster):
+    await cluster.add_secret("site", WORKING.pem)
+    await cluster.services.create(https_spec(HOST, "site"))
+    return cluster
+
+
+@pytest.mark.parametrize("reason", WORSE)
+async def test_working_certificate_is_not_replaced_by_one_that_clients_reject(serving, reason):
+    with pytest.raises(InvalidArgument, match=f"{reason}.*would replace one that works"):
+        await rotate(serving, "site", WORSE[reason])
+
+    await serving.add_secret("next", WORSE[reason])
+    stored = serving.services.store.view().services.find(name="web")
+    with pytest.raises(InvalidArgument, match=f"{reason}.*would replace one that works"):
+        await serving.services.store.update(
+            lambda tx: check_certificate(tx, https_spec(HOST, "next"), stored)
+        )
+
+    assert serving.served() == {HOST: WORKING.pem}
+
+
+async def test_second_of_two_secrets_does_not_complete_an_expired_pair(cluster):
+    expired = issue(start_ns=NOW_NS - 91 * DAY_NS)
+    await cluster.add_secret("cert", WORKING.chain)
+    await cluster.add_secret("key", WORKING.key)
+    await cluster.services.create(https_spec(HOST, "cert,key"))
+    await rotate(cluster, "cert", expired.chain)
+
+    with pytest.raises(InvalidArgument, match="expired at"):
+        await rotate(cluster, "key", expired.key)
+
+    assert cluster.served() == {HOST: WORKING.pem}
+
+
+async def test_expired_certificate_may_be_replaced_by_any(serving):
+    serving.services.advance(91 * 24 * 3600)
+
+    response = await rotate(serving, "site", issue().pem)
+
+    assert "expired at" in response.Warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("certificate", "expected"),
+    [
+        (issue(start_ns=NOW_NS + 60 * 10**9), ""),
+        (issue(days=30), "before the one that it replaces"),
+        (issue(issuer=None), "is self-signed"),
+        (issue(has_alternative_names=False), "no subject alternative name"),
+        (issue(key=ec.generate_private_key(ec.SECP521R1())), "some browsers"),
+    ],
+    ids=range(5),
+)
+async def test_doubtful_certificate_is_served_with_a_warning(serving, certificate, expected):
+    response = await rotate(serving, "site", certificate.pem)
+
+    assert [expected in warning for warning in response.Warnings] == [True] * bool(expected)
+    assert serving.served() == {HOST: certificate.pem}
+
+
+async def test_second_pair_and_unrelated_certificates_stay_out_of_the_chain(serving):
+    longer = issue(key=rsa.generate_private_key(65537, 2048), days=100)
+
+    response = await rotate(serving, "site", issue().pem + OTHER.chain + longer.pem)
+
+    assert serving.served() == {HOST: longer.pem}
+    assert ["one of several pairs" in warning for warning in response.Warnings] == [True]
+
+
+async def test_managers_accept_exactly_the_chains_that_nodes_serve(serving):
+    sizes = {}
+    for padding in range(16_400, 17_000, 25):
+        filler = x509.UnrecognizedExtension(x509.ObjectIdentifier("2.999"), bytes(padding))
+        pem = issue(extra_extensions=[filler]).pem
+        sizes[len(pem)] = pem
+    largest = sizes[max(size for size in sizes if size <= MAX_PEM_BYTES)]
+    too_large = sizes[min(size for size in sizes if size > MAX_PEM_BYTES)]
+
+    await rotate(serving, "site", largest)
+    with pytest.raises(InvalidArgument, match="nodes serve at most 24576"):
+        await rotate(serving, "site", too_large)
+
+    assert [normalize(served).pem.encode() for served in serving.route().certificates] == [largest]
+
+
+async def test_nodes_accept_the_largest_route_that_managers_accept(cluster):
+    hosts = [f"h{number}.example.com" for number in range(2 * MAX_ENTRIES)]
+    await cluster.add_secret("all", make_certificate("*.example.com", start_ns=NOW_NS).pem)
+    previews = {"skep.http.preview-host": ",".join(hosts[MAX_ENTRIES:])}
+    await cluster.services.create(https_spec(",".join(hosts[:MAX_ENTRIES]), "all", **previews))
+
+    [served] = cluster.route().certificates
+
+    assert set(normalize(served).names) == set(hosts)

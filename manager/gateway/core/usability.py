@@ -1,0 +1,143 @@
+"""Find the reasons why TLS clients would reject a certificate that the nodes can serve.
+
+A *defect* fails with every client that verifies. A *caveat* fails with some.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from functools import lru_cache
+from typing import Final, TypeVar
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID
+
+from manager.gateway.core.certificate_secrets import describe_validity_error, format_time
+from manager.gateway.core.pem import CertificateBundle
+
+E = TypeVar("E", bound=x509.ExtensionType)
+
+# A certificate that was issued a moment ago may come from a machine whose clock is ahead.
+_CLOCK_SKEW_NS: Final = 300 * 10**9
+
+
+def list_defects(bundle: CertificateBundle, now_ns: int) -> list[str]:
+    """Return why no client accepts a certificate, as predicates such as "expired at …"."""
+    is_about_to_start = now_ns < bundle.not_before_ns <= now_ns + _CLOCK_SKEW_NS
+    validity_error = "" if is_about_to_start else describe_validity_error(bundle, now_ns)
+    chain = _parse_chain(bundle.pem)
+    defects = [validity_error, _check_usage(chain[0]), _check_issuer(chain, now_ns)]
+    return list(filter(None, defects))
+
+
+def list_caveats(bundle: CertificateBundle) -> list[str]:
+    """Return why some clients reject a certificate, as predicates."""
+    return list(_iter_caveats(bundle, _parse_chain(bundle.pem)))
+
+
+def find_regression(old: CertificateBundle, new: CertificateBundle, now_ns: int) -> str:
+    """Return why clients that accept `old` would reject `new`; "" if there is no certain reason."""
+    if old.pem == new.pem or list_defects(old, now_ns):
+        return ""
+    if defects := list_defects(new, now_ns):
+        return defects[0]
+    old_chain, new_chain = _parse_chain(old.pem), _parse_chain(new.pem)
+    intermediates = [c.subject for c in old_chain[1:] if not _is_self_issued(c)]
+    if intermediates and _is_alone(new_chain):
+        leaf = new_chain[0]
+        if leaf.issuer in intermediates or _names_issuer_url(leaf):
+            return "lacks the intermediate certificate (use the full chain)"
+    return ""
+
+
+def list_downgrades(old: CertificateBundle, new: CertificateBundle) -> list[str]:
+    """Return the ways in which `new` may be worse than `old`, as predicates."""
+    old_chain, new_chain = _parse_chain(old.pem), _parse_chain(new.pem)
+    downgrades = []
+    if _is_self_issued(new_chain[0]) and not _is_self_issued(old_chain[0]):
+        downgrades.append("is self-signed, unlike the one that it replaces")
+    if _is_alone(new_chain) and any(not _is_self_issued(c) for c in old_chain[1:]):
+        downgrades.append("has no intermediate certificate, unlike the one that it replaces")
+    if new.not_after_ns < old.not_after_ns:
+        expiry = format_time(new.not_after_ns)
+        downgrades.append(f"expires at {expiry}, before the one that it replaces")
+    return downgrades
+
+
+@lru_cache(maxsize=256)
+def _parse_chain(pem: bytes) -> Sequence[x509.Certificate]:
+    return x509.load_pem_x509_certificates(pem)
+
+
+def _check_usage(leaf: x509.Certificate) -> str:
+    purposes = _find_extension(leaf, x509.ExtendedKeyUsage)
+    allowed = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
+    if purposes is not None and allowed.isdisjoint(purposes):
+        return "is not for servers: its extended key usage lacks serverAuth"
+    usage = _find_extension(leaf, x509.KeyUsage)
+    if usage and not (usage.digital_signature or usage.key_encipherment or usage.key_agreement):
+        return "is not for TLS: its key usage lacks digitalSignature"
+    return ""
+
+
+def _check_issuer(chain: Sequence[x509.Certificate], now_ns: int) -> str:
+    """Check the leaf's own issuer. Above it, clients may know other paths to a root."""
+    leaf = chain[0]
+    if _is_self_issued(leaf) or len(chain) == 1 or _is_self_issued(issuer := chain[1]):
+        return ""
+    try:
+        leaf.verify_directly_issued_by(issuer)
+    except InvalidSignature:
+        return "is not signed by the intermediate certificate in its chain"
+    except (ValueError, TypeError, UnsupportedAlgorithm):  # the library cannot tell
+        pass
+    if now_ns >= (not_after_ns := _to_ns(issuer.not_valid_after_utc)):
+        return f"has an intermediate certificate that expired at {format_time(not_after_ns)}"
+    if now_ns + _CLOCK_SKEW_NS < (not_before_ns := _to_ns(issuer.not_valid_before_utc)):
+        return f"has an intermediate certificate that starts at {format_time(not_before_ns)}"
+    return ""
+
+
+def _iter_caveats(bundle: CertificateBundle, chain: Sequence[x509.Certificate]) -> Iterator[str]:
+    leaf, key = chain[0], chain[0].public_key()
+    if bundle.unused_pairs:
+        kind = "an RSA" if isinstance(key, rsa.RSAPublicKey) else "an elliptic-curve"
+        yield f"is one of several pairs: only the one that expires last serves, with {kind} key"
+    if _find_extension(leaf, x509.SubjectAlternativeName) is None:
+        yield "has no subject alternative name, which browsers and Go require"
+    is_p521 = isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name == "secp521r1"
+    if is_p521 or isinstance(key, ed25519.Ed25519PublicKey):
+        yield "has a key that some browsers do not support: use RSA, P-256 or P-384"
+    usage = _find_extension(leaf, x509.KeyUsage)
+    if usage and not usage.digital_signature and not _check_usage(leaf):
+        yield "lacks the key usage digitalSignature, which browsers require"
+    if _is_alone(chain) and _names_issuer_url(leaf):
+        yield "has no intermediate certificate: unless a root signed it, use the full chain"
+
+
+def _is_alone(chain: Sequence[x509.Certificate]) -> bool:
+    return len(chain) == 1 and not _is_self_issued(chain[0])
+
+
+def _is_self_issued(certificate: x509.Certificate) -> bool:
+    return certificate.issuer == certificate.subject
+
+
+def _names_issuer_url(leaf: x509.Certificate) -> bool:
+    """Return whether a leaf says where its issuer is, as those of public CAs do."""
+    access = _find_extension(leaf, x509.AuthorityInformationAccess) or ()
+    return any(item.access_method == AuthorityInformationAccessOID.CA_ISSUERS for item in access)
+
+
+def _find_extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
+    try:
+        return certificate.extensions.get_extension_for_class(kind).value
+    except x509.ExtensionNotFound:
+        return None
+
+
+def _to_ns(time: datetime) -> int:
+    return int(time.timestamp()) * 10**9
