@@ -57,9 +57,14 @@ def decode_metadata(provider: str, issuer: str, content: bytes) -> ProviderMetad
     if metadata.issuer != issuer:
         reason = f"it calls itself {metadata.issuer}, but the access policy's issuer is {issuer}"
         raise ProviderUnavailable(provider, reason)
+
+    def is_secure(url: str) -> bool:
+        return is_secure_url(url) and (issuer.startswith("http:") or not url.startswith("http:"))
+
+    if not is_secure(metadata.userinfo_endpoint or ""):  # most logins do not need it
+        metadata = msgspec.structs.replace(metadata, userinfo_endpoint=None)
     for name, url in msgspec.structs.asdict(metadata).items():
-        is_downgrade = url.startswith("http:") and not issuer.startswith("http:")
-        if (url or name == "jwks_uri") and (is_downgrade or not is_secure_url(url)):
+        if (url or name == "jwks_uri") and not is_secure(url):
             raise ProviderUnavailable(provider, f"its {name} is not an HTTPS address")
     return metadata
 

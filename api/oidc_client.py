@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Final, TypeVar
@@ -38,8 +39,14 @@ class _ErrorResponse(Struct):
     error_description: str | None = None
 
 
-class _TokenResponse(Struct):
+class ProviderTokens(Struct, frozen=True):
+    """The tokens of a login. With the access token, the leader asks for claims that are missing."""
+
     id_token: str
+    access_token: str | None = None
+
+    def __repr__(self) -> str:
+        return "ProviderTokens()"
 
 
 class ProviderClient:
@@ -72,9 +79,14 @@ class ProviderClient:
             fields["client_secret"] = self.provider.PublicClientSecret
         return self._decode(url, self._send(url, urlencode(fields).encode(), {}), kind)
 
-    def request_id_token(self, metadata: ProviderMetadata, form: Mapping[str, str]) -> str:
-        """Exchange a code for an ID token. The other tokens of the response are dropped."""
-        return self.post(metadata.token_endpoint, _TokenResponse, form).id_token
+    def request_tokens(self, metadata: ProviderMetadata, form: Mapping[str, str]) -> ProviderTokens:
+        """Exchange a code for an ID token, and for an access token if the ID token lacks claims.
+
+        An access token may be good elsewhere, so it is dropped unless managers need it.
+        """
+        tokens = self.post(metadata.token_endpoint, ProviderTokens, form)
+        is_complete = all(_has_claim(tokens.id_token, claim) for claim in self.provider.Claims)
+        return ProviderTokens(tokens.id_token) if is_complete else tokens
 
     def _send(self, url: str, data: bytes | None, headers: Mapping[str, str]) -> bytes:
         if not is_secure_url(url):
@@ -109,6 +121,16 @@ class ProviderClient:
     def _fail(self, url: str, reason: str) -> ProviderUnavailable:
         address = urlsplit(url)._replace(query="").geturl()
         return ProviderUnavailable(self.provider.Name, f"{address}: {reason}")
+
+
+def _has_claim(id_token: str, path: str) -> bool:
+    """Return whether an unverified token has a claim, or the object in which a path begins."""
+    try:
+        payload = base64.urlsafe_b64decode(id_token.split(".")[1] + "==")
+        claims = msgspec.json.decode(payload, type=dict[str, object])
+    except (ValueError, IndexError, RecursionError):
+        return True  # managers refuse the token anyway
+    return any(f"{path}.".startswith(f"{name}.") for name in claims if claims[name] is not None)
 
 
 def _is_verdict(status: int, code: str) -> bool:

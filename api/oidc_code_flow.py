@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 
 from api.errors import Unauthenticated
 from api.oidc import ProviderUnavailable
-from api.oidc_client import ProviderClient, ProviderRefused
+from api.oidc_client import ProviderClient, ProviderRefused, ProviderTokens
 from api.types.providers import LoginProvider, ProviderMetadata
 
 
@@ -45,8 +45,8 @@ def redeem_code(
     response: Mapping[str, str],
     redirect_uri: str,
     verifier: str,
-) -> str:
-    """Return the ID token for a redirect's parameters, whose state the caller has checked.
+) -> ProviderTokens:
+    """Return the tokens for a redirect's parameters, whose state the caller has checked.
 
     Errors:  Unauthenticated, ProviderUnavailable.
     """
@@ -57,4 +57,4 @@ def redeem_code(
         error, description = response.get("error", "no code"), response.get("error_description", "")
         raise ProviderRefused(provider.Name, error, description)
     form = {"code": response["code"], "redirect_uri": redirect_uri, "code_verifier": verifier}
-    return client.request_id_token(metadata, {"grant_type": "authorization_code", **form})
+    return client.request_tokens(metadata, {"grant_type": "authorization_code", **form})

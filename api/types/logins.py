@@ -32,11 +32,13 @@ class IdTokenLoginRequest(CertificateRequest, frozen=True, kw_only=True):
 
     IDToken:   if it has a nonce, that must be the SHA-256 of `CSR`, in hex.
     HasNonce:  the flow guarantees a nonce, so a token without one is refused.
+    AccessToken:  of the same login, for the claims that only the provider's `/userinfo` has.
     """
 
     Provider: str
     IDToken: str
     HasNonce: bool = False
+    AccessToken: str = ""
 
     def __repr__(self) -> str:
         return f"IdTokenLoginRequest(Provider={self.Provider!r})"  # omits the token
@@ -56,11 +58,13 @@ class IdTokenSessionRequest(Struct, frozen=True, kw_only=True):
 
     IDToken:  its nonce must be the SHA-256 of `session:` and `Secret`, in hex.
     Secret:   a random text that the client has chosen for this login.
+    AccessToken:  as in `IdTokenLoginRequest`.
     """
 
     Provider: str
     IDToken: str
     Secret: str
+    AccessToken: str = ""
 
     def __repr__(self) -> str:
         return f"IdTokenSessionRequest(Provider={self.Provider!r})"  # omits the token

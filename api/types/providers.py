@@ -45,7 +45,10 @@ class Provider(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class LoginProvider(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The public settings of a provider, which a client needs to get an ID token."""
+    """The public settings of a provider, which a client needs to get an ID token.
+
+    Claims:  if the ID token lacks one of these, the login also needs the access token.
+    """
 
     Name: str
     Issuer: str
@@ -55,6 +58,7 @@ class LoginProvider(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Scopes: list[str] = field(default_factory=list)
     RedirectURI: str = ""
     Audience: str = ""
+    Claims: list[str] = field(default_factory=list)
 
 
 class ProviderMetadata(Struct, frozen=True, kw_only=True):
@@ -65,3 +69,4 @@ class ProviderMetadata(Struct, frozen=True, kw_only=True):
     authorization_endpoint: str = ""
     device_authorization_endpoint: str = ""
     token_endpoint: str = ""
+    userinfo_endpoint: str | None = None

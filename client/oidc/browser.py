@@ -18,7 +18,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 from api.errors import Unauthenticated, Unavailable
 from api.oidc import ProviderUnavailable, is_loopback_redirect
-from api.oidc_client import ProviderClient
+from api.oidc_client import ProviderClient, ProviderTokens
 from api.oidc_code_flow import build_authorization_url, redeem_code
 from api.types.providers import ProviderMetadata
 from client.output.terminal import print_error
@@ -37,7 +37,9 @@ def has_browser() -> bool:
     return has_screen and "SSH_CONNECTION" not in os.environ
 
 
-def run_browser_flow(client: ProviderClient, metadata: ProviderMetadata, nonce: str) -> str:
+def run_browser_flow(
+    client: ProviderClient, metadata: ProviderMetadata, nonce: str
+) -> ProviderTokens:
     """Open the provider's page, and return the ID token once the user has logged in there.
 
     Errors:  Unauthenticated, Unavailable.

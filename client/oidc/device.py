@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from api.errors import Unauthenticated
 from api.oidc import ProviderUnavailable
-from api.oidc_client import ProviderClient, ProviderRefused
+from api.oidc_client import ProviderClient, ProviderRefused, ProviderTokens
 from api.oidc_code_flow import begin_authorization
 from api.types.providers import ProviderMetadata
 from client.output.terminal import print_error
@@ -37,7 +37,7 @@ def run_device_flow(
     metadata: ProviderMetadata,
     nonce: str,
     sleep: Callable[[float], None] = time.sleep,
-) -> str:
+) -> ProviderTokens:
     """Show a code, and return the ID token once the user has confirmed the code.
 
     The RFC has neither a nonce nor a proof key, so most providers ignore them. Keycloak can require
@@ -55,7 +55,7 @@ def run_device_flow(
     while (remaining_s := remaining_s - interval_s) >= 0:
         sleep(interval_s)
         try:
-            return client.request_id_token(metadata, form)
+            return client.request_tokens(metadata, form)
         except ProviderRefused as refusal:
             failures = 0
             if refusal.code == "expired_token":

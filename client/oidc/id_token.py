@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from api.errors import InvalidArgument
 from api.oidc import MAX_TOKEN_BYTES, ProviderUnavailable, derive_nonce
-from api.oidc_client import ProviderClient
+from api.oidc_client import ProviderClient, ProviderTokens
 from api.types.logins import CertificateRequest, IdTokenLoginRequest
 from api.types.providers import LoginProvider
 from client.oidc.browser import has_browser, run_browser_flow
@@ -54,20 +54,27 @@ def prepare_login(
     is_job = not options.flow and (bool(options.token_file) or is_ci_job())
     provider = _choose_provider(providers, options, is_job=is_job)
     token, has_nonce = _read_token(options.token_file) if is_job else "", False
+    access_token = ""
     if not token:
         if not provider.ClientID:
             token = _request_job_token(provider)
         elif is_job and not options.provider:  # a job must fail at once, not wait for a person
             raise InvalidArgument("the access policy has no provider for CI jobs")
         else:
-            token, has_nonce = _run_flow(provider, options.flow, derive_nonce(request.CSR))
+            tokens, has_nonce = _run_flow(provider, options.flow, derive_nonce(request.CSR))
+            token, access_token = tokens.id_token, tokens.access_token or ""
     return IdTokenLoginRequest(
-        CSR=request.CSR, TTL=request.TTL, Provider=provider.Name, IDToken=token, HasNonce=has_nonce
+        CSR=request.CSR,
+        TTL=request.TTL,
+        Provider=provider.Name,
+        IDToken=token,
+        AccessToken=access_token,
+        HasNonce=has_nonce,
     )
 
 
-def _run_flow(provider: LoginProvider, flow: str, nonce: str) -> tuple[str, bool]:
-    """Return a person's token, and whether the flow guarantees that it has the nonce."""
+def _run_flow(provider: LoginProvider, flow: str, nonce: str) -> tuple[ProviderTokens, bool]:
+    """Return a person's tokens, and whether the flow guarantees the ID token's nonce."""
     client = ProviderClient(provider)
     metadata = client.discover()
     has_device_flow = bool(metadata.device_authorization_endpoint)

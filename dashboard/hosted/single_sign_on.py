@@ -69,11 +69,16 @@ class SingleSignOn:
         response = parse_callback(flow, request.callback)
         client, metadata = await self._discover(api, flow.provider)
         async with limit_failures(self._failures, api.address):
-            token = await self._run(
+            tokens = await self._run(
                 flow.provider,
                 lambda: redeem_code(client, metadata, response, redirect_uri, flow.verifier),
             )
-        return IdTokenSessionRequest(Provider=flow.provider, IDToken=token, Secret=flow.secret)
+        return IdTokenSessionRequest(
+            Provider=flow.provider,
+            IDToken=tokens.id_token,
+            AccessToken=tokens.access_token or "",
+            Secret=flow.secret,
+        )
 
     async def _refresh(self, api: LocalApi) -> None:
         providers = await api.call("LoginProviderList", list[LoginProvider])

@@ -19,9 +19,10 @@ def create_verifier(clock: Clock) -> KeyCache:
     return KeyCache(clock, _fetch_document)
 
 
-async def _fetch_document(provider: Provider, url: str) -> bytes:
+async def _fetch_document(provider: Provider, url: str, access_token: str = "") -> bytes:
     """Return up to a megabyte, without following redirects. Errors: ProviderUnavailable."""
-    credentials = HttpCredentials(ca_certificates=provider.CA)
+    headers = (("Authorization", f"Bearer {access_token}"),) if access_token else ()
+    credentials = HttpCredentials(headers=headers, ca_certificates=provider.CA)
     try:
         response = await request(
             "GET",

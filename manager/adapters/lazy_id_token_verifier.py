@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import importlib
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from api.types.providers import Provider
 from process.clock import Clock
@@ -28,6 +28,11 @@ class LazyIdTokenVerifier:
             module = await asyncio.to_thread(importlib.import_module, name)
             self._verifier = self._verifier or module.create_verifier(self._clock)
         return await self._verifier.verify(text, provider)
+
+    async def fetch_userinfo(self, access_token: str, provider: Provider) -> dict[str, Any]:
+        """Implement `IdTokenVerifier.fetch_userinfo`."""
+        assert self._verifier is not None
+        return await self._verifier.fetch_userinfo(access_token, provider)
 
     def get_failure(self, provider: Provider) -> str:
         """Return the reason why the last fetch of a provider's keys failed; "" if it did not."""

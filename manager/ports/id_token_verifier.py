@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from api.types.providers import Provider
 
@@ -15,6 +15,13 @@ class IdTokenVerifier(Protocol):
 
     async def verify(self, text: str, provider: Provider) -> IdToken:
         """Verify a provider's token. Errors: InvalidIdToken, ProviderUnavailable."""
+        ...
+
+    async def fetch_userinfo(self, access_token: str, provider: Provider) -> dict[str, Any]:
+        """Return the claims at a provider's `/userinfo`; {} if it has no such endpoint.
+
+        Call it after `verify`. Errors: ProviderUnavailable.
+        """
         ...
 
     def get_failure(self, provider: Provider) -> str:

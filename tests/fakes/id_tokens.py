@@ -10,6 +10,7 @@ from functools import cached_property
 from joserfc import jwt
 from joserfc.jwk import ECKey, Key, KeySet, RSAKey
 
+from api.oidc import ProviderUnavailable
 from api.types.providers import Provider
 from manager.access.oidc.core.tokens import IdToken, verify_id_token
 
@@ -102,6 +103,7 @@ class FakeIdTokenVerifier:
 
     def __init__(self, now_ns: Callable[[], int]) -> None:
         self._now_ns = now_ns
+        self.userinfo: dict[str, dict] = {}
 
     @cached_property
     def _key(self) -> Key:
@@ -113,6 +115,11 @@ class FakeIdTokenVerifier:
 
     async def verify(self, text: str, provider: Provider) -> IdToken:
         return verify_id_token(text, provider, KeySet([self._key]), self._now_ns() // 10**9)
+
+    async def fetch_userinfo(self, access_token: str, provider: Provider) -> dict:
+        if access_token not in self.userinfo:
+            raise ProviderUnavailable(provider.Name, "/userinfo answered with status 404")
+        return self.userinfo[access_token]
 
     def get_failure(self, provider: Provider) -> str:
         return ""

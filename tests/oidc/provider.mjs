@@ -20,7 +20,7 @@ const provider = new Provider(`https://${ip}:${port}`, {
     },
   ],
   claims: { profile: ["preferred_username"], email: ["email"], groups: ["groups"] },
-  conformIdTokenClaims: false, // otherwise only the userinfo endpoint has these claims
+  conformIdTokenClaims: process.env.THIN_TOKENS === "True", // only /userinfo has these claims
   cookies: { keys: ["test"] },
   features: { deviceFlow: { enabled: true } },
   jwks: { keys: [readJson("key.json")] },

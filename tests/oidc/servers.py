@@ -89,6 +89,7 @@ class PersonProvider(IssuerServer):
     """npm's oidc-provider. Its client is `skep`, and its scopes are `profile` and `groups`."""
 
     redirect_uris: Sequence[str] = ()
+    has_thin_tokens: bool = False
 
     def set_account(self, account: str, groups: Sequence[str] = (), name: str = "") -> None:
         """Add or change an account. `account` is its subject, and by default its name."""
@@ -100,7 +101,15 @@ class PersonProvider(IssuerServer):
     def _build_command(self) -> list[str | Path]:
         node = require_program("node", "oidc")
         arguments = [node.parents[2], self.ip, str(self.port), *self.redirect_uris]
-        return [node, _HERE / "provider.mjs", *arguments]
+        variable = f"THIN_TOKENS={self.has_thin_tokens}"
+        return ["env", variable, node, _HERE / "provider.mjs", *arguments]
+
+
+@dataclass
+class ThinTokenProvider(PersonProvider):
+    """Keeps names and groups out of ID tokens, as Okta does."""
+
+    has_thin_tokens: bool = True
 
 
 class JobIssuer(IssuerServer):

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import msgspec
 import structlog
@@ -18,11 +17,9 @@ from api.oidc import ProviderUnavailable, build_discovery_url, decode_metadata
 from api.types.providers import Provider
 from manager.access.oidc.core.tokens import IdToken, UnknownSigningKey, verify_id_token
 from process.clock import Clock
+from process.printable import sanitize_line
 
 log = structlog.get_logger(__name__)
-
-FetchDocument = Callable[[Provider, str], Awaitable[bytes]]
-"""Returns the content at one of a provider's URLs. Errors: ProviderUnavailable."""
 
 MIN_FETCH_INTERVAL_S: Final = 2.0
 REFRESH_AFTER_S: Final = 300.0
@@ -30,6 +27,14 @@ REFRESH_AFTER_S: Final = 300.0
 MAX_KEY_AGE_S: Final = 3600.0
 """The limit for keys that cannot be refreshed."""
 _MAX_KEYS: Final = 100
+
+
+class FetchDocument(Protocol):
+    """Returns the content at one of a provider's URLs. Errors: ProviderUnavailable."""
+
+    async def __call__(self, provider: Provider, url: str, access_token: str = "") -> bytes:
+        """Send a GET, with the access token if there is one."""
+        ...
 
 
 class KeyCache:
@@ -47,6 +52,16 @@ class KeyCache:
             self._issuers[key] = _IssuerKeys(self._clock, self._fetch)
         return await self._issuers[key].verify(text, provider)
 
+    async def fetch_userinfo(self, access_token: str, provider: Provider) -> dict[str, Any]:
+        """Implement `IdTokenVerifier.fetch_userinfo`."""
+        if not (url := self._issuers[provider.Issuer, provider.CA].userinfo_url):
+            return {}
+        content = await self._fetch(provider, url, access_token)
+        with suppress(ValueError, RecursionError):
+            if "sub" in (claims := msgspec.json.decode(content, type=dict[str, Any])):
+                return claims
+        raise ProviderUnavailable(provider.Name, f"{url} did not answer with claims in JSON")
+
     def get_failure(self, provider: Provider) -> str:
         """Return the reason why the last fetch of a provider's keys failed; "" if it did not."""
         keys = self._issuers.get((provider.Issuer, provider.CA))
@@ -58,6 +73,7 @@ class _IssuerKeys:
 
     def __init__(self, clock: Clock, fetch: FetchDocument) -> None:
         self.failure = ""
+        self.userinfo_url = ""
         self._clock = clock
         self._fetch = fetch
         self._keys = jwk.KeySet([])
@@ -104,7 +120,8 @@ class _IssuerKeys:
 
     async def _fetch_keys(self, provider: Provider) -> jwk.KeySet:
         content = await self._fetch(provider, build_discovery_url(provider.Issuer))
-        url = decode_metadata(provider.Name, provider.Issuer, content).jwks_uri
+        metadata = decode_metadata(provider.Name, provider.Issuer, content)
+        url, self.userinfo_url = metadata.jwks_uri, metadata.userinfo_endpoint or ""
         keys = await asyncio.to_thread(_import_keys, await self._fetch(provider, url))
         if not keys:
             raise ProviderUnavailable(provider.Name, f"{url} has no public key for signatures")
@@ -123,7 +140,12 @@ def _import_keys(content: bytes) -> jwk.KeySet:
         entries = []
     keys = []
     for entry in entries[:_MAX_KEYS]:
-        with suppress(JoseError, ValueError, TypeError, KeyError):
-            if entry.get("use", "sig") == "sig" and not (key := jwk.import_key(entry)).is_private:
+        # Some providers write null or "" for the fields that a key does not have.
+        fields = {name: value for name, value in entry.items() if value not in (None, "", [])}
+        try:
+            if fields.get("use", "sig") == "sig" and not (key := jwk.import_key(fields)).is_private:
                 keys.append(key)
+        except (JoseError, ValueError, TypeError, KeyError) as error:
+            key_id = sanitize_line(str(entry.get("kid", "")), 100)
+            log.info("provider.key_skipped", key_id=key_id, error=type(error).__name__)
     return jwk.KeySet(keys)

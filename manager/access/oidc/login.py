@@ -6,10 +6,11 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
 
+import structlog
 from msgspec.structs import replace
 
 from api.errors import Conflict, InvalidArgument, NotFound
-from api.oidc import derive_nonce, derive_session_nonce
+from api.oidc import ProviderUnavailable, derive_nonce, derive_session_nonce
 from api.types.access import AccessPolicy
 from api.types.logins import (
     IdTokenLoginRequest,
@@ -22,7 +23,13 @@ from manager.access.core.state import get_access_policy
 from manager.access.logins.certificates import issue_certificate
 from manager.access.logins.core.credentials import Login, get_now_s
 from manager.access.logins.sessions import issue_session
-from manager.access.oidc.core.claims import derive_user
+from manager.access.oidc.core.claims import (
+    derive_user,
+    has_own_grant,
+    merge_userinfo,
+    needs_userinfo,
+    verify_access_token,
+)
 from manager.access.oidc.core.providers import describe_provider, get_lifetime_s
 from manager.access.oidc.core.tokens import IdToken, verify_nonce
 from manager.access.oidc.core.users import UserRefused, admit_user, record_refused_login
@@ -30,6 +37,8 @@ from manager.access.propagation import wait_for_nodes
 from manager.cluster.env import ClusterEnv
 from manager.core.store.transaction import Transaction
 from process.printable import sanitize_line
+
+log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
@@ -52,6 +61,7 @@ async def log_in_with_id_token(
     annotate(subject=_get_subject(token))
     if provider.ClientID:
         verify_nonce(token, derive_nonce(request.CSR), is_required=request.HasNonce)
+        token = await _add_userinfo(env, provider, token, request.AccessToken)
     limited = replace(request, TTL=request.TTL or get_lifetime_s(provider))
     return await _admit(env, provider, token, annotate, partial(issue_certificate, env, limited))
 
@@ -66,8 +76,28 @@ async def start_session_with_id_token(
     token = await env.id_tokens.verify(request.IDToken, provider)
     annotate(subject=_get_subject(token))
     verify_nonce(token, derive_session_nonce(request.Secret), is_required=True)
+    token = await _add_userinfo(env, provider, token, request.AccessToken)
     issue = partial(issue_session, env, get_lifetime_s(provider))
     return await _admit(env, provider, token, annotate, issue)
+
+
+async def _add_userinfo(
+    env: ClusterEnv, provider: Provider, token: IdToken, access_token: str
+) -> IdToken:
+    """Complete a person's token: in the code flow, a provider may keep claims for `/userinfo`."""
+    policy = get_access_policy(env.store.view()) or AccessPolicy()
+    if not access_token or not needs_userinfo(policy, provider, token.claims):
+        return token
+    verify_access_token(token.claims, access_token)
+    try:
+        userinfo = await env.id_tokens.fetch_userinfo(access_token, provider)
+    except ProviderUnavailable as error:
+        # The endpoint may be on a host that managers cannot reach, as Entra ID's is.
+        if not has_own_grant(policy, provider, token.claims):
+            raise
+        log.warning("provider.no_userinfo", provider=provider.Name, error=error.reason)
+        return token
+    return replace(token, claims=merge_userinfo(token.claims, userinfo))
 
 
 async def _admit(

@@ -19,7 +19,7 @@ from api.oidc import ProviderUnavailable, derive_nonce
 from api.types.logins import CertificateRequest
 from api.types.providers import Provider
 from client.oidc.id_token import IdTokenOptions, prepare_login
-from manager.access.oidc.core.claims import derive_user
+from manager.access.oidc.core.claims import derive_user, merge_userinfo, verify_access_token
 from manager.access.oidc.core.providers import describe_provider
 from manager.access.oidc.core.tokens import verify_nonce
 from manager.adapters.lazy_id_token_verifier import LazyIdTokenVerifier
@@ -27,7 +27,7 @@ from process.clock import SystemClock
 from tests.integration.node.node import wait_until
 from tests.oidc.browser import log_in
 from tests.oidc.keycloak import Keycloak
-from tests.oidc.servers import IssuerServer, PersonProvider, run_issuer
+from tests.oidc.servers import IssuerServer, PersonProvider, ThinTokenProvider, run_issuer
 
 REQUEST = CertificateRequest(CSR="a signing request")
 _OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -38,7 +38,7 @@ _NEEDS_KEYCLOAK = (
 
 
 @pytest.fixture(
-    scope="module", params=[PersonProvider, pytest.param(Keycloak, marks=_NEEDS_KEYCLOAK)]
+    scope="module", params=[ThinTokenProvider, pytest.param(Keycloak, marks=_NEEDS_KEYCLOAK)]
 )
 def server(request: pytest.FixtureRequest) -> Iterator[IssuerServer]:
     with run_issuer(request.param) as server:
@@ -96,12 +96,18 @@ async def test_flow_yields_a_token_that_managers_accept(
     log_in(str(server.ca), "alice", terminal.start(provider, flow))
     login = terminal.login.result(60)
 
-    token = await LazyIdTokenVerifier(SystemClock()).verify(login.IDToken, provider)
+    verifier = LazyIdTokenVerifier(SystemClock())
+    token = await verifier.verify(login.IDToken, provider)
     verify_nonce(token, derive_nonce(REQUEST.CSR), is_required=login.HasNonce)
-    user = derive_user(provider, token.claims)
+    userinfo = {}
+    if login.AccessToken:
+        verify_access_token(token.claims, login.AccessToken)
+        userinfo = await verifier.fetch_userinfo(login.AccessToken, provider)
+    user = derive_user(provider, merge_userinfo(token.claims, userinfo))
 
     assert (user.name, user.groups) == ("corp:alice", ["corp:/teams/shop"])
     assert login.HasNonce == (flow == "browser")
+    assert bool(login.AccessToken) == ("groups" not in token.claims)
 
 
 def test_wrong_state_and_idle_connection_do_not_end_the_login(
@@ -151,5 +157,5 @@ async def test_neither_side_accepts_an_untrusted_certificate(
 
     with pytest.raises(ProviderUnavailable, match="certificate verify failed"):
         terminal.start(provider, "device")
-    with pytest.raises(ProviderUnavailable, match="certificate verify failed"):
+    with pytest.raises(ProviderUnavailable, match="its certificate is not trusted"):
         await LazyIdTokenVerifier(SystemClock()).verify("token", provider)

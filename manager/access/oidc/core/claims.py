@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
+import hashlib
+import re
+from base64 import urlsafe_b64encode
 from collections.abc import Mapping
 from typing import Any, Final
 
 from msgspec import Struct
 
 from api.errors import Unauthenticated
+from api.oidc import MAX_TOKEN_BYTES
+from api.types.access import AccessPolicy
 from api.types.providers import Provider
 from manager.access.oidc.core.job_rules import REF_CLAIMS, REPOSITORY_CLAIMS, find_job_rule
+from manager.access.oidc.core.providers import DEFAULT_GROUPS_CLAIM, get_person_claims
 from manager.access.oidc.core.tokens import InvalidIdToken
 from process.printable import sanitize_line
 
-_DEFAULT_NAME_CLAIM: Final = "preferred_username"
-_DEFAULT_GROUPS_CLAIM: Final = "groups"
 _MAX_NAME_LENGTH: Final = 256
 _MAX_GROUPS: Final = 1000
+_BEARER_TOKEN: Final = re.compile(r"[ -~]+")
+_AT_HASH_ALGORITHMS: Final = ("sha256", "sha384", "sha512")
 
 
 class ProviderUser(Struct, frozen=True, kw_only=True):
@@ -52,6 +58,43 @@ def derive_user(provider: Provider, claims: Mapping[str, Any]) -> ProviderUser:
     return ProviderUser(name=name, groups=groups, issuer=provider.Issuer, subject=claims["sub"])
 
 
+def needs_userinfo(policy: AccessPolicy, provider: Provider, claims: Mapping[str, Any]) -> bool:
+    """Return whether a person's ID token lacks the name, or groups that the policy may need."""
+    name_claim, groups_claim = get_person_claims(provider)
+    if _find_claim(claims, name_claim) is None:
+        return True
+    has_groups = _find_claim(claims, groups_claim) is not None
+    prefix = f"{provider.Name}:"
+    return not has_groups and any(grant.Group.startswith(prefix) for grant in policy.Grants)
+
+
+def has_own_grant(policy: AccessPolicy, provider: Provider, claims: Mapping[str, Any]) -> bool:
+    """Return whether a token's person can log in without groups."""
+    name_claim, _ = get_person_claims(provider)
+    name = _find_claim(claims, name_claim)
+    return name is not None and any(g.User == f"{provider.Name}:{name}" for g in policy.Grants)
+
+
+def verify_access_token(claims: Mapping[str, Any], access_token: str) -> None:
+    """Reject the access token of another login, if the ID token's `at_hash` shows that.
+
+    Another application's token could yield other claims. Errors: InvalidIdToken.
+    """
+    if len(access_token) > MAX_TOKEN_BYTES or not _BEARER_TOKEN.fullmatch(access_token):
+        raise InvalidIdToken("its access token is malformed")
+    digests = (hashlib.new(name, access_token.encode()).digest() for name in _AT_HASH_ALGORITHMS)
+    hashes = [urlsafe_b64encode(d[: len(d) // 2]).decode().rstrip("=") for d in digests]
+    if "at_hash" in claims and str(claims["at_hash"]).rstrip("=") not in hashes:
+        raise InvalidIdToken("it was issued with another access token, as its at_hash shows")
+
+
+def merge_userinfo(claims: Mapping[str, Any], userinfo: Mapping[str, Any]) -> dict[str, Any]:
+    """Add the claims that an ID token lacks, if `sub` is the same. Errors: InvalidIdToken."""
+    if userinfo and userinfo.get("sub") != claims["sub"]:
+        raise InvalidIdToken("its access token belongs to another person")
+    return {**userinfo, **{name: value for name, value in claims.items() if value is not None}}
+
+
 def _derive_job_user(provider: Provider, claims: Mapping[str, Any]) -> ProviderUser:
     rule = find_job_rule(provider.Rules, claims)
     if rule is None:
@@ -65,7 +108,7 @@ def _derive_job_user(provider: Provider, claims: Mapping[str, Any]) -> ProviderU
 
 
 def _read_name(provider: Provider, claims: Mapping[str, Any]) -> str:
-    claim = provider.NameClaim or _DEFAULT_NAME_CLAIM
+    claim, _ = get_person_claims(provider)
     name = _find_claim(claims, claim)
     if name is None:
         raise InvalidIdToken(
@@ -80,11 +123,11 @@ def _read_name(provider: Provider, claims: Mapping[str, Any]) -> str:
 
 
 def _read_groups(provider: Provider, claims: Mapping[str, Any], user: str) -> list[str]:
-    claim = provider.GroupsClaim or _DEFAULT_GROUPS_CLAIM
+    _, claim = get_person_claims(provider)
     value = _find_claim(claims, claim)
     if value is None:
         is_elsewhere = _find_claim(claims, f"_claim_names.{claim}") is not None
-        if is_elsewhere or (claim == _DEFAULT_GROUPS_CLAIM and claims.get("hasgroups")):
+        if is_elsewhere or (claim == DEFAULT_GROUPS_CLAIM and claims.get("hasgroups")):
             raise GroupOverage(user)
         return []
     groups = value if isinstance(value, list) else [value]

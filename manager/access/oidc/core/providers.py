@@ -14,6 +14,7 @@ from api.types.providers import LoginProvider, Provider
 from manager.access.oidc.core.job_rules import find_rule_problem
 from process.printable import sanitize_line
 
+DEFAULT_GROUPS_CLAIM: Final = "groups"
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_.-]{0,31}")
 _SCOPE: Final = re.compile(r"[!#-\[\]-~]{1,256}")  # RFC 6749, section 3.3
 _RESERVED_PREFIXES: Final = (UNIX_PREFIX, CERTIFICATE_PREFIX, SERVICE_PREFIX)
@@ -42,6 +43,11 @@ def get_lifetime_s(provider: Provider) -> int:
     return (parse_duration(provider.Lifetime) or 0) // 10**9
 
 
+def get_person_claims(provider: Provider) -> tuple[str, str]:
+    """Return the claim with a person's name, and the claim with the groups."""
+    return provider.NameClaim or "preferred_username", provider.GroupsClaim or DEFAULT_GROUPS_CLAIM
+
+
 def describe_provider(provider: Provider) -> LoginProvider:
     """Return the settings that anybody may read, with their defaults. The rules stay private."""
     if not provider.ClientID:
@@ -56,6 +62,7 @@ def describe_provider(provider: Provider) -> LoginProvider:
         PublicClientSecret=provider.PublicClientSecret,
         Scopes=list(dict.fromkeys(["openid", *(provider.Scopes or _DEFAULT_SCOPES)])),
         RedirectURI=provider.RedirectURI or _DEFAULT_REDIRECT_URI,
+        Claims=list(get_person_claims(provider)),
     )
 
 

@@ -10,6 +10,7 @@ import json
 from typing import Any, Final
 
 from joserfc import errors, jwt
+from joserfc.jwa import EdDSAAlgorithm
 from joserfc.jwk import KeySet
 from joserfc.jws import JWSRegistry
 from msgspec import Struct
@@ -21,6 +22,7 @@ from process.printable import sanitize_line
 
 ALGORITHMS: Final = (
     "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "Ed25519",
+    "EdDSA",
 )  # fmt: skip
 _LEEWAY_S: Final = 60
 _MAX_AGE_S: Final = 24 * 3600
@@ -53,8 +55,15 @@ class IdToken(Struct, frozen=True):
     expires_s: int
 
 
+class _EdDsa(EdDSAAlgorithm):
+    """RFC 8037's name for Ed25519 and Ed448. It is deprecated, but providers send it."""
+
+    security_warning = None
+
+
 class _Registry(JWSRegistry):
     max_header_length = 8 << 10  # the default is too small for a header with a certificate
+    algorithms = {**JWSRegistry.algorithms, "EdDSA": _EdDsa()}  # noqa: RUF012 - as in the base class
 
 
 _REGISTRY: Final = _Registry(algorithms=ALGORITHMS, strict_check_header=False)

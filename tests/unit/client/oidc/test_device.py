@@ -33,7 +33,7 @@ class ScriptedProvider:
         codes = {"device_code": "secret", "user_code": "AB-CD\x1b", "expires_in": 60}
         return msgspec.convert({"verification_uri": "https://sso.example.com/d", **codes}, kind)
 
-    def request_id_token(self, metadata: ProviderMetadata, form: dict) -> str:
+    def request_tokens(self, metadata: ProviderMetadata, form: dict) -> str:
         if self._errors:
             raise self._errors.pop(0)
         return "token"

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import io
+import json
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument
+from api.oidc_client import ProviderClient
 from api.types.logins import CertificateRequest, IdTokenLoginRequest
-from api.types.providers import LoginProvider
+from api.types.providers import LoginProvider, ProviderMetadata
 from client.oidc.id_token import IdTokenOptions, prepare_login
+from tests.fakes.egress_proxy import Answer, serve_answers
+from tests.fakes.id_tokens import KEYCLOAK, generate_key, sign_id_token
 
 PEOPLE = LoginProvider(Name="corp", Issuer="https://127.0.0.1:1", ClientID="skep")
 JOBS = LoginProvider(Name="ci", Issuer="https://127.0.0.1:1", Audience="prod")
@@ -65,3 +69,17 @@ def test_login_that_cannot_start_says_what_to_do(
 
     with pytest.raises(InvalidArgument, match=message):
         prepare(providers, **options)
+
+
+@pytest.mark.parametrize(
+    ("claims", "expected"),
+    [(["preferred_username", "realm_access.roles"], None), ([], None), (["teams"], "access")],
+)
+def test_access_token_is_kept_only_if_the_id_token_lacks_a_claim(claims, expected) -> None:
+    tokens = {"id_token": sign_id_token(generate_key(), KEYCLOAK), "access_token": "access"}
+    with serve_answers(lambda _: Answer(200, json.dumps(tokens).encode())) as port:
+        url = f"http://127.0.0.1:{port}"
+        metadata = ProviderMetadata(issuer=url, jwks_uri=url, token_endpoint=url)
+        received = ProviderClient(replace(PEOPLE, Claims=claims)).request_tokens(metadata, {})
+
+    assert (received.id_token, received.access_token) == (tokens["id_token"], expected)

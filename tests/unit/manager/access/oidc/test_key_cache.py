@@ -127,3 +127,20 @@ async def test_unusable_and_private_keys_are_skipped(issuer: Issuer) -> None:
 
     with pytest.raises(UnknownSigningKey):
         await issuer.log_in(published)
+
+
+async def test_key_with_empty_fields_is_used(issuer: Issuer) -> None:
+    key = generate_key()
+    issuer.other_keys = [key.as_dict(private=False) | {"x5c": None, "x5u": "", "use": None}]
+
+    await issuer.log_in(key)
+
+    assert issuer.fetches == 1
+
+
+@pytest.mark.parametrize("url", [None, "http://sso.example.com/userinfo"])
+async def test_access_token_goes_to_no_endpoint_without_tls(issuer: Issuer, url) -> None:
+    issuer.metadata["userinfo_endpoint"] = url
+    await issuer.log_in()
+
+    assert await issuer.cache.fetch_userinfo("access", PROVIDER) == {}

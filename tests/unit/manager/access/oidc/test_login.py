@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from base64 import urlsafe_b64encode
 from collections.abc import AsyncIterator
+from hashlib import sha256
 
 import pytest
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
-from api.oidc import derive_nonce, derive_session_nonce
+from api.oidc import ProviderUnavailable, derive_nonce, derive_session_nonce
 from api.types.access import AccessPolicy, Grant, User
 from api.types.logins import (
     IdTokenLoginRequest,
@@ -239,3 +241,71 @@ async def test_session_needs_its_own_nonce(cluster: SmallCluster, claims: dict) 
 async def test_job_gets_no_session(cluster: SmallCluster) -> None:
     with pytest.raises(InvalidArgument, match="for CI jobs"):
         await start_session(cluster, "token", "secret", "ci")
+
+
+THIN = {"groups": None, "preferred_username": None}
+
+
+@pytest.mark.parametrize("claims", [THIN, {"groups": None}])
+async def test_claims_that_a_token_lacks_come_from_userinfo(cluster: SmallCluster, claims: dict):
+    cluster.id_tokens.userinfo["access"] = KEYCLOAK
+    at_hash = urlsafe_b64encode(sha256(b"access").digest()[:16]).decode().rstrip("=")
+    token = cluster.id_tokens.sign(KEYCLOAK | claims | {"at_hash": at_hash})
+
+    assert (await redeem(cluster, token, AccessToken="access")).User == "corp:alice"
+    assert [user.Groups for user in list_users(cluster)] == [["corp:/teams/shop"]]
+
+
+async def test_session_gets_claims_from_userinfo(cluster: SmallCluster):
+    cluster.id_tokens.userinfo["access"] = KEYCLOAK
+    token = cluster.id_tokens.sign(KEYCLOAK | THIN | {"nonce": derive_session_nonce("secret")})
+    request = IdTokenSessionRequest(
+        Provider="corp", IDToken=token, Secret="secret", AccessToken="access"
+    )
+
+    await start_session_with_id_token(cluster.env, request, lambda **_: None)
+
+    assert [user.Groups for user in list_users(cluster)] == [["corp:/teams/shop"]]
+
+
+async def test_userinfo_never_overrides_the_token(cluster: SmallCluster):
+    cluster.id_tokens.userinfo["access"] = KEYCLOAK | {"preferred_username": "bob"}
+    token = cluster.id_tokens.sign(KEYCLOAK | {"groups": None})
+
+    assert (await redeem(cluster, token, AccessToken="access")).User == "corp:alice"
+
+
+@pytest.mark.parametrize(
+    ("claims", "access_token", "reason"),
+    [
+        ({"sub": "bob"}, "access", "belongs to another person"),
+        ({"at_hash": "other"}, "access", "issued with another access token"),
+        ({}, "a\nb", "malformed"),
+    ],
+)
+async def test_access_token_of_another_login_is_refused(
+    cluster: SmallCluster, claims: dict, access_token: str, reason: str
+):
+    cluster.id_tokens.userinfo["access"] = KEYCLOAK
+    token = cluster.id_tokens.sign(KEYCLOAK | THIN | claims)
+
+    with pytest.raises(Unauthenticated, match=reason):
+        await redeem(cluster, token, AccessToken=access_token)
+
+
+async def test_outage_of_userinfo_takes_no_groups_away(cluster: SmallCluster):
+    await log_in(cluster)
+    before = list_users(cluster)
+
+    with pytest.raises(ProviderUnavailable):
+        await redeem(cluster, cluster.id_tokens.sign(KEYCLOAK | {"groups": None}), AccessToken="a")
+
+    assert list_users(cluster) == before
+
+
+async def test_user_with_a_grant_of_their_own_needs_no_userinfo(cluster: SmallCluster):
+    own = Grant(User="corp:alice", Role="viewer", Scope="*")
+    await apply_policy(cluster.env, replace(POLICY, Grants=[*POLICY.Grants, own]))
+    token = cluster.id_tokens.sign(KEYCLOAK | {"groups": None})
+
+    assert (await redeem(cluster, token, AccessToken="a")).User == "corp:alice"

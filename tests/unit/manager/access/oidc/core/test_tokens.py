@@ -6,10 +6,11 @@ import base64
 import json
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from hypothesis import given
 from hypothesis import strategies as st
 from joserfc import jwt
-from joserfc.jwk import KeySet, OctKey
+from joserfc.jwk import KeySet, OctKey, OKPKey
 
 from api.types.providers import Provider
 from manager.access.oidc.core.tokens import (
@@ -131,3 +132,22 @@ def test_token_of_another_login_is_refused(nonce: str | None, is_required: bool)
 
     with pytest.raises(InvalidIdToken, match="another login"):
         verify_nonce(verify(sign(nonce=nonce)), "mine", is_required=is_required)
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("algorithm", ["EdDSA", "Ed25519"])
+def test_ed25519_is_accepted_under_both_names(algorithm: str) -> None:
+    def to_text(data: bytes) -> str:
+        return base64.urlsafe_b64encode(data).decode().rstrip("=")
+
+    key = Ed25519PrivateKey.generate()
+    public = {"kty": "OKP", "crv": "Ed25519", "x": to_text(key.public_key().public_bytes_raw())}
+    keys = KeySet([OKPKey.import_key(public)])
+    claims = KEYCLOAK | {"iat": NOW_S, "exp": NOW_S + 60}
+    signed = f"{encode({'alg': algorithm})}.{encode(claims)}"
+
+    token = verify_id_token(f"{signed}.{to_text(key.sign(signed.encode()))}", PROVIDER, keys, NOW_S)
+
+    assert token.claims == claims
+    with pytest.raises(InvalidIdToken, match="signature is invalid"):
+        verify_id_token(f"{signed}.{to_text(key.sign(b'other'))}", PROVIDER, keys, NOW_S)
