@@ -223,7 +223,8 @@ def _parse_problem(body: bytes) -> messages.Error | None:
     try:
         document = json.loads(body)
         if document["type"].startswith(_ERROR_PREFIXES):
-            return messages.Error(typ=document["type"], detail=str(document.get("detail") or ""))
+            fields = {"type": document["type"], "detail": str(document.get("detail") or "")}
+            return messages.Error.from_json(fields)
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
         pass
     return None

@@ -58,7 +58,7 @@ class IdToken(Struct, frozen=True):
 class _EdDsa(EdDSAAlgorithm):
     """RFC 8037's name for Ed25519 and Ed448. It is deprecated, but providers send it."""
 
-    security_warning = None
+    security_warning = ""
 
 
 class _Registry(JWSRegistry):
