@@ -17,7 +17,7 @@ from tests.hosted_dashboard import PageClient
 from tests.integration.managers.process import wait_until
 from tests.integration.managers.test_logins import POLICY, Site, create_site
 from tests.oidc import browser
-from tests.oidc.servers import PersonProvider, run_issuer
+from tests.oidc.servers import PersonProvider, ThinTokenProvider, run_issuer
 
 WHOAMI = "api/access/whoami"
 EVENTS = "api/cluster/event-stream"
@@ -60,7 +60,9 @@ def site(sites: list[Site]) -> Site:
 
 @pytest.fixture(scope="module")
 def corp(site: Site) -> Iterator[PersonProvider]:
-    kind = partial(PersonProvider, redirect_uris=[f"https://{get_host(site)}/dashboard/callback"])
+    kind = partial(
+        ThinTokenProvider, redirect_uris=[f"https://{get_host(site)}/dashboard/callback"]
+    )
     with run_issuer(kind) as corp:
         corp.set_account("bob", ["ops"])
         corp.set_account("eve")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[4]
+ROOT = Path(__file__).parents[2]
 CONSTRUCTORS = re.compile(
     r"\b(ClientSession|TCPConnector|UnixConnector|create_default_context|SSLContext|urlopen"
     r"|OpenerDirector|build_opener|HTTPS?Connection|PoolManager|Urllib3Fetcher|HTTPAdapter"
