@@ -319,5 +319,5 @@ def _create_containers_env(
         processes=HostProcesses() if linux.HAS_CGROUPS else processes.NamespaceProcesses(),
         stats=KernelStatsFiles(),
         archiver=ChrootArchiver(rootfs),
-        trust=TrustEnforcer(images, records),
+        trust=TrustEnforcer(images.settings, images.clock, images.registry, records),
     )

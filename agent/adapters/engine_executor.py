@@ -94,7 +94,7 @@ class EngineExecutor:
         if self._env.trust.is_enabled:
             image = images.store.resolve(reference)
             credentials = parse_credentials(auth)
-            await self._env.trust.check(reference, image, credentials, owner=images.event_owner)
+            await self._env.trust.check(images, reference, image, credentials)
 
     async def has_volume(self, name: str) -> bool:
         """Return whether the node, or one of its plugins, has this volume."""

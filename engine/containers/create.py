@@ -98,7 +98,7 @@ async def create(
             else [_format_platform_warning(image, host_platform)]
         )
         rollback.enter_context(env.images.store.holding([image.id, *image.chain_ids]))
-        trust_warnings = await env.trust.check(request.Image, image, owner=env.images.event_owner)
+        trust_warnings = await env.trust.check(env.images, request.Image, image)
         record, warnings = await build_record(
             env,
             request,
@@ -203,7 +203,7 @@ async def _check_image_mounts(env: ContainersEnv, mounts: list[MountRecord]) -> 
     warnings = []
     for mount in mounts:
         if image := env.images.store.find(mount.image_id):
-            warnings += await env.trust.check(mount.source, image, owner=env.images.event_owner)
+            warnings += await env.trust.check(env.images, mount.source, image)
     return warnings
 
 

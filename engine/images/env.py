@@ -59,6 +59,11 @@ class ImagesEnv:
         """The stack that owns the events of operations, or ""."""
         return "" if self.access is None else self.access.stack
 
+    @property
+    def namespace(self) -> str:
+        """The namespace of what operations store; "" if that is shared."""
+        return "" if self.access is None or self.store is self.store.whole else self.access.home
+
     def check_names(self, references: Iterable[Reference]) -> None:
         """Refuse names that the user may not give to an image. Errors: PermissionDenied."""
         if self.access is not None:

@@ -36,8 +36,9 @@ async def fetch_layer(
         bar = ProgressBar(
             progress, layer_id, plan.blob.size, "Downloading", final_status="Verifying Checksum"
         )
-        # A scope must not receive the bytes that another repository sends for this digest.
-        source = "" if env.access is None else reference.name
+        # A scope must not receive the bytes that another repository sends for this digest,
+        # nor the error that another scope's credentials cause.
+        source = "" if env.access is None else f"{env.namespace}/{reference.name}"
         download = _create_download(env, reference, plan.blob, auth, source)
         await env.transfers.run_or_join(digest + source, download, bar)
     progress.report_step("Download complete", layer_id)

@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from engine.core.images.namespaces import split_namespace
 from engine.images.catalog import ImageCatalog
 from engine.images.indexes import IndexTable, decode_index_record, encode_index_record
 from engine.images.lookup import find_index, resolve_image_id
@@ -41,6 +42,11 @@ class ImageStore:
         self._held: Counter[str] = Counter()
         self._named_locks: dict[str, asyncio.Lock] = {}
         self.view_cache: dict[Hashable, Any] = {}
+
+    @property
+    def whole(self) -> ImageStore:
+        """The node's store, also if this is the view of a user or a task."""
+        return self
 
     @property
     def catalog(self) -> ImageCatalog:
@@ -172,6 +178,37 @@ class ImageStore:
     def references(self, image_id: str) -> list[str]:
         """Return the full references of an image, sorted: tags and digests."""
         return sorted(self.catalog.references_by_image.get(image_id, ()))
+
+    def list_names(self, image_id: str, namespaces: Collection[str]) -> list[str]:
+        """Return the plain names of an image and of its indexes in some namespaces."""
+        names = self._split_names(image_id)
+        return [*dict.fromkeys(name for namespace, name in names if namespace in namespaces)]
+
+    def list_namespaces(self, image_id: str) -> set[str]:
+        """Return the visible namespaces in which an image has a name; "" for the shared names."""
+        return {namespace for namespace, _ in self._split_names(image_id)}
+
+    def select_namespaces(self, image_id: str, reference: str) -> frozenset[str]:
+        """Return the namespaces whose names and proofs count when the caller uses an image.
+
+        These are the shared one, the caller's own, and that of the `reference` by which the caller
+        asks. Other scopes count only for a private image that has no origin in those.
+        """
+        own = frozenset({"", *self._list_own_namespaces(reference)})
+        has_origin = any("@" in name for name in self.list_names(image_id, own))
+        if has_origin or not self.owners.is_private(image_id):
+            return own
+        return own | self.list_namespaces(image_id)
+
+    def _list_own_namespaces(self, reference: str) -> Iterable[str]:
+        return [split_namespace(reference)[0]]
+
+    def _split_names(self, image_id: str) -> Iterator[tuple[str, str]]:
+        """Return the namespace and the plain form of each stored name, also in a view."""
+        names = sorted(self._catalog.references_by_image.get(image_id, ()))
+        return map(
+            split_namespace, [*names, *self._catalog.indexes.find_index_references(image_id)]
+        )
 
     def get_image_id(self, reference: str) -> str | None:
         """Return the id of the image that a full reference points to, or None."""

@@ -144,7 +144,9 @@ async def push_layer(
 
     bar = ProgressBar(progress, layer_id, env.blobs.size(layer.digest), "Pushing")
     bar.on_progress(0)
-    await env.uploads.run_or_join(f"{target.reference.name}@{layer.digest}", upload, bar)
+    # Another scope's upload has other credentials, so neither its success nor its failure counts.
+    key = f"{env.namespace} {target.reference.name}@{layer.digest}"
+    await env.uploads.run_or_join(key, upload, bar)
     progress.report_step("Pushed", layer_id)
     pushed_blob = _get_remote_blob(env, layer)
     assert pushed_blob is not None

@@ -122,7 +122,7 @@ async def stream_pull(
         images = await pull(env, name, tag, platform, auth, feed, with_attestations=True)
         if trust is not None:
             reference = str(parse_pull_reference(name, tag))
-            for verdict in await trust.verify_pulled(reference, images, auth):
+            for verdict in await trust.verify_pulled(env, reference, images, auth):
                 feed.report_message(verdict)
 
     return await stream_progress(env.clock, fetch)

@@ -12,14 +12,16 @@ from api.errors import SkepError
 from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
 from api.types.trust import TrustMode, TrustPolicy
-from engine.core.images.namespaces import split_namespace
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.images.select_platform import is_id_or_digest
+from engine.settings import LiveSettings
 from engine.trust.core.local_rules import ImageNames, select_rule
-from engine.trust.core.proofs import StoredProof, decode_proofs
+from engine.trust.core.proofs import StoredProof, select_proofs
 from engine.trust.prove import ProofFinder
+from process.clock import Clock
 from process.ttl_cache import TtlCache
+from registry.port import Registry
 from signatures.core.rules import RuleMatch, UntrustedImage, compute_fingerprint, find_rule
 from signatures.registry_repository import RegistryRepository
 from signatures.verifier import Verifier
@@ -34,32 +36,42 @@ _Key = tuple[str, ImageNames, TrustMode, tuple[str, ...]]
 
 
 class ImageChecker:
-    """Verifies images. Concurrent checks of one image share their requests."""
+    """Verifies images. Concurrent checks of one image share their requests.
 
-    def __init__(self, images: ImagesEnv) -> None:
-        self._images = images
-        self.verifier = Verifier(images.clock, images.settings.current.data_root / "sigstore")
-        self._finder = ProofFinder(images, self.verifier)
-        self._searches: dict[tuple[_Key, AuthConfig | None], asyncio.Task[StoredProof | str]] = {}
+    It holds no image store: each call brings the images of its user or task.
+    """
+
+    def __init__(self, settings: LiveSettings, clock: Clock, registry: Registry) -> None:
+        self._settings = settings
+        self._registry = registry
+        self.verifier = Verifier(clock, settings.current.data_root / "sigstore")
+        self._searches: dict[
+            tuple[_Key, str, AuthConfig | None], asyncio.Task[StoredProof | str]
+        ] = {}
         # In warn mode, containers of an unsigned image must not each wait for the registry.
         self._problems: TtlCache[tuple[_Key, str], str] = TtlCache(_WARNING_TTL_S)
 
     async def check(
-        self, policy: TrustPolicy, ref: str, image: ImageRecord, auth: AuthConfig | None, owner: str
+        self,
+        images: ImagesEnv,
+        policy: TrustPolicy,
+        ref: str,
+        image: ImageRecord,
+        auth: AuthConfig | None,
     ) -> list[str]:
         """Implement `TrustEnforcer.check` for one policy."""
-        names, rule = self._select_rule(policy, ref, image)
-        if not rule.mode.needs_signature or self._find_accepted(image, names, rule):
+        names, rule = self._select_rule(images, policy, ref, image)
+        if not rule.mode.needs_signature or self._find_accepted(images, image, names, rule):
             return []
-        key = _build_key(image, names, rule), owner  # each owner gets an event
+        key = _build_key(image, names, rule), images.event_owner  # each owner gets an event
         problem = self._problems.get(key) if rule.mode is TrustMode.WARN else None
         if problem is None:
-            outcome = await self._search(image, names, rule, auth)
+            outcome = await self._search(images, image, names, rule, auth)
             if isinstance(outcome, StoredProof):
                 return []
             problem = outcome
             if rule.mode is TrustMode.REFUSE or self._problems.get(key) != problem:
-                self._report(image, ref, rule, problem, owner)
+                self._report(images, image, ref, rule, problem)
             self._problems.put(key, problem)
         message = self._describe_violation(policy, ref, names, rule, problem)
         if rule.mode is TrustMode.REFUSE:
@@ -71,12 +83,12 @@ class ImageChecker:
     ) -> list[str]:
         """Implement `TrustEnforcer.check_plugin` for one policy."""
         names = ImageNames(reference, (reference.with_digest(digest),) if digest else ())
-        rule = select_rule(policy, names, self._images.settings.current.registry_mirrors)
+        rule = select_rule(policy, names, self._settings.current.registry_mirrors)
         if not rule.mode.needs_signature:
             return []
         problem = "it was not pulled from a registry"
         if digest:
-            repository = RegistryRepository(self._images.registry, reference, auth)
+            repository = RegistryRepository(self._registry, reference, auth)
             try:
                 async with asyncio.timeout(_PLUGIN_TIMEOUT_S):
                     await self.verifier.verify_image(repository, digest, rule.signers)
@@ -92,57 +104,65 @@ class ImageChecker:
         return [message]
 
     async def describe(
-        self, policy: TrustPolicy, ref: str, image: ImageRecord, auth: AuthConfig | None
+        self,
+        images: ImagesEnv,
+        policy: TrustPolicy,
+        ref: str,
+        image: ImageRecord,
+        auth: AuthConfig | None,
     ) -> list[str]:
         """Implement `TrustEnforcer.verify_pulled` for one policy."""
-        names, rule = self._select_rule(policy, ref, image)
+        names, rule = self._select_rule(images, policy, ref, image)
         if not rule.mode.needs_signature:
             return []
-        accepted = self._find_accepted(image, names, rule)
-        outcome = accepted or await self._search(image, names, rule, auth)
+        accepted = self._find_accepted(images, image, names, rule)
+        outcome = accepted or await self._search(images, image, names, rule, auth)
         if isinstance(outcome, StoredProof):
             return [f"Signed by: {outcome.signer}"]
         return [f"Warning: {self._describe_violation(policy, ref, names, rule, outcome)}"]
 
     def _select_rule(
-        self, policy: TrustPolicy, ref: str, image: ImageRecord
+        self, images: ImagesEnv, policy: TrustPolicy, ref: str, image: ImageRecord
     ) -> tuple[ImageNames, RuleMatch]:
-        store = self._images.store
-        stored = [*store.references(image.id), *store.indexes.find_index_references(image.id)]
-        local = dict.fromkeys(split_namespace(name)[1] for name in stored)
         requested = None
         if not is_id_or_digest(image, ref):
             requested = parse_normalized(ref).with_default_tag()
             if requested.digest == image.id:  # `NAME@ID` names no manifest
                 requested = replace(requested, digest="").with_default_tag()
-        names = ImageNames(requested, tuple(map(parse_normalized, local)))
-        return names, select_rule(policy, names, self._images.settings.current.registry_mirrors)
+        namespaces = images.store.select_namespaces(image.id, str(requested or ""))
+        local = images.store.list_names(image.id, namespaces)
+        names = ImageNames(requested, tuple(map(parse_normalized, local)), namespaces)
+        return names, select_rule(policy, names, self._settings.current.registry_mirrors)
 
     def _find_accepted(
-        self, image: ImageRecord, names: ImageNames, rule: RuleMatch
+        self, images: ImagesEnv, image: ImageRecord, names: ImageNames, rule: RuleMatch
     ) -> StoredProof | None:
         """Return a stored proof that was verified for one of the rule's signers."""
-        now_ns = self._images.clock.now_ns()
-        for proof in decode_proofs(self._images.store.find_proofs(image.id)):
-            is_requested = names.digest in ("", proof.digest)
-            if is_requested and rule.accepts(proof.fingerprint, proof.expires_ns, now_ns):
+        now_ns = images.clock.now_ns()
+        for proof in select_proofs(images.store.find_proofs(image.id), names):
+            if rule.accepts(proof.fingerprint, proof.expires_ns, now_ns):
                 return proof
         return None
 
     async def _search(
-        self, image: ImageRecord, names: ImageNames, rule: RuleMatch, auth: AuthConfig | None
+        self,
+        images: ImagesEnv,
+        image: ImageRecord,
+        names: ImageNames,
+        rule: RuleMatch,
+        auth: AuthConfig | None,
     ) -> StoredProof | str:
         """Return a new proof, or the reason why there is none."""
 
         async def search() -> StoredProof | str:
             try:
-                return await self._finder.find(image, names, rule, auth)
+                return await ProofFinder(images, self.verifier).find(image, names, rule, auth)
             except SkepError as error:
                 return error.message
             finally:
                 del self._searches[key]
 
-        key = _build_key(image, names, rule), auth
+        key = _build_key(image, names, rule), images.namespace, auth
         if key not in self._searches:
             self._searches[key] = asyncio.create_task(search(), name="trust.search")
         return await asyncio.shield(self._searches[key])
@@ -153,19 +173,16 @@ class ImageChecker:
         message = rule.describe_violation(ref, problem)
         if (name := names.requested) is None:
             return message
-        if (
-            find_rule(policy, name, self._images.settings.current.registry_mirrors).mode
-            is rule.mode
-        ):
+        if find_rule(policy, name, self._settings.current.registry_mirrors).mode is rule.mode:
             return message
         return f"{message}, and applies because the image was not pulled from {name.name}"
 
     def _report(
-        self, image: ImageRecord, ref: str, rule: RuleMatch, problem: str, owner: str
+        self, images: ImagesEnv, image: ImageRecord, ref: str, rule: RuleMatch, problem: str
     ) -> None:
         attributes = {"name": ref, "mode": rule.mode.value, "rule": rule.pattern, "reason": problem}
         log.warning("trust.image_untrusted", image=ref, mode=rule.mode.value, reason=problem)
-        self._images.events.publish("image", "untrusted", image.id, attributes, owner)
+        images.events.publish("image", "untrusted", image.id, attributes, images.event_owner)
 
 
 def _build_key(image: ImageRecord, names: ImageNames, rule: RuleMatch) -> _Key:

@@ -19,7 +19,10 @@ from api.types.trust import TrustPolicy
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.ports.records import RecordChange, Records
+from engine.settings import LiveSettings
+from process.clock import Clock
 from process.tasks import cancel
+from registry.port import Registry
 
 if TYPE_CHECKING:  # a node without a policy does not import the verifier
     from engine.trust.checker import ImageChecker
@@ -32,8 +35,12 @@ _SWARM_KEY: Final = "swarm"
 class TrustEnforcer:
     """Holds the swarm's policy. An image must satisfy it, and also the policy of daemon.json."""
 
-    def __init__(self, images: ImagesEnv, records: Records) -> None:
-        self._images = images
+    def __init__(
+        self, settings: LiveSettings, clock: Clock, registry: Registry, records: Records
+    ) -> None:
+        self._settings = settings
+        self._clock = clock
+        self._registry = registry
         self._records = records
         self._swarm_document = b""
         self._stored_document: bytes | None = b""
@@ -43,7 +50,7 @@ class TrustEnforcer:
     @property
     def is_enabled(self) -> bool:
         """Whether the node has any policy."""
-        return bool(self._swarm_document) or self._images.settings.current.trust_policy is not None
+        return bool(self._swarm_document) or self._settings.current.trust_policy is not None
 
     async def load(self) -> None:
         """Read the swarm's policy, which applies even while no manager responds."""
@@ -90,16 +97,16 @@ class TrustEnforcer:
             log.info("trust.policy_changed", is_enabled=bool(document))
 
     async def check(
-        self, ref: str, image: ImageRecord, auth: AuthConfig | None = None, *, owner: str = ""
+        self, images: ImagesEnv, ref: str, image: ImageRecord, auth: AuthConfig | None = None
     ) -> list[str]:
         """Admit an image that a client calls `ref`; return warnings. Errors: UntrustedImage.
 
-        `owner` is the stack that owns the event `untrusted`.
+        `images` are the client's, so that no other scope's names or proofs decide.
         """
         warnings = []
         for policy in self._list_policies():
             checker = await asyncio.shield(self._load_checker())
-            warnings += await checker.check(policy, ref, image, auth, owner)
+            warnings += await checker.check(images, policy, ref, image, auth)
         return warnings
 
     async def check_plugin(
@@ -116,16 +123,16 @@ class TrustEnforcer:
         return warnings
 
     async def verify_pulled(
-        self, ref: str, images: Sequence[ImageRecord], auth: AuthConfig | None
+        self, images: ImagesEnv, ref: str, pulled: Sequence[ImageRecord], auth: AuthConfig | None
     ) -> list[str]:
         """Store the proofs of pulled images, and return the verdicts as lines for the client.
 
         Only a pull has the client's credentials: a request to create a container has none.
         """
         lines = []
-        for policy, image in product(self._list_policies(), images):
+        for policy, image in product(self._list_policies(), pulled):
             checker = await asyncio.shield(self._load_checker())
-            lines += await checker.describe(policy, ref, image, auth)
+            lines += await checker.describe(images, policy, ref, image, auth)
         return lines
 
     async def _keep_verifier_ready(self) -> None:
@@ -133,7 +140,7 @@ class TrustEnforcer:
         await checker.verifier.keep_ready()
 
     def _list_policies(self) -> list[TrustPolicy]:
-        own = self._images.settings.current.trust_policy
+        own = self._settings.current.trust_policy
         swarm = _decode_policy(self._swarm_document) if self._swarm_document else None
         return [policy for policy in (own, swarm) if policy is not None]
 
@@ -142,7 +149,7 @@ class TrustEnforcer:
 
         async def load() -> ImageChecker:
             module = await asyncio.to_thread(importlib.import_module, "engine.trust.checker")
-            checker: ImageChecker = module.ImageChecker(self._images)
+            checker: ImageChecker = module.ImageChecker(self._settings, self._clock, self._registry)
             return checker
 
         if self._checker is None or (self._checker.done() and self._checker.exception()):

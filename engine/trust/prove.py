@@ -15,7 +15,7 @@ from engine.core.images.platform import best_match
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.trust.core.local_rules import ImageNames, list_sources
-from engine.trust.core.proofs import StoredProof, decode_proofs, encode_proofs
+from engine.trust.core.proofs import StoredProof, decode_proofs, encode_proofs, select_proofs
 from registry.core.errors import NoCredentials, PullDenied, RegistryUnauthorized
 from registry.core.manifest import MAX_MANIFEST_BYTES, ImageIndex, Manifest, parse_manifest
 from signatures.core.errors import NotSigned
@@ -59,6 +59,7 @@ class ProofFinder:
             signer=verified.signer,
             fingerprint=rule.get_fingerprint(verified.signer),
             expires_ns=verified.expires_ns,
+            namespace=self._images.namespace,
         )
         store = self._images.store
         stored = decode_proofs(store.find_proofs(image.id))
@@ -69,9 +70,7 @@ class ProofFinder:
         self, image: ImageRecord, names: ImageNames, rule: RuleMatch, rejections: list[SkepError]
     ) -> tuple[str, Verified] | None:
         """Return the first stored proof that the rule accepts; add the others to `rejections`."""
-        for stored in decode_proofs(self._images.store.find_proofs(image.id)):
-            if names.digest not in ("", stored.digest):
-                continue
+        for stored in select_proofs(self._images.store.find_proofs(image.id), names):
             try:
                 proof = msgspec.json.decode(stored.proof, type=Proof)
                 verified = await self._verifier.verify_proof(proof, stored.digest, rule.signers)

@@ -590,7 +590,7 @@ class Daemon:
             processes=cast("Any", None),
             stats=cast("Any", None),
             archiver=cast("Any", None),
-            trust=TrustEnforcer(images, machine.records),
+            trust=TrustEnforcer(images.settings, images.clock, images.registry, machine.records),
         )
 
     async def boot(self) -> None:

@@ -101,7 +101,7 @@ class BaseImages:
         """Apply the trust policy, since the build's steps run the image's programs."""
         if (trust := self._env.containers.trust).is_enabled:
             auth = await get_registry_auth(self._client, parse_normalized(request.reference))
-            await trust.check(request.reference, image, auth, owner=self._images.event_owner)
+            await trust.check(self._images, request.reference, image, auth)
 
     def _find_local(self, request: ImageRequest) -> ImageRecord | None:
         platform = parse_platform(request.platform, self._images.platform)

@@ -37,6 +37,12 @@ class ImageAccess:
         scopes = [] if self.scope_names is UNRESTRICTED else self._list_scopes()
         return scopes[0].stacks[0] if len(scopes) == 1 else ""
 
+    @property
+    def own_namespaces(self) -> frozenset[str]:
+        """The home and the operation's scopes. A right in the whole cluster owns no scope."""
+        is_of_cluster = self.scope_names is UNRESTRICTED
+        return frozenset({self.home, *(() if is_of_cluster else self._scope_namespaces)})
+
     def can_see(self, namespace: str) -> bool:
         """Return whether the images and names of a namespace are visible."""
         if namespace == self.home:

@@ -47,6 +47,11 @@ class ScopedImageStore(ImageStore):
         self._shows_shared = shows_shared
 
     @property
+    def whole(self) -> ImageStore:
+        """The node's store."""
+        return self._store
+
+    @property
     def catalog(self) -> ImageCatalog:
         """The visible images and names."""
         return self._get_projection().catalog
@@ -60,6 +65,11 @@ class ScopedImageStore(ImageStore):
                 index = store.indexes.get(name)
                 image_ids.update(index.images if index else [image_id])
         return [image for image in store.all() if image.id in image_ids]
+
+    def list_namespaces(self, image_id: str) -> set[str]:
+        """Return the visible namespaces in which an image has a name."""
+        namespaces = self._store.list_namespaces(image_id)
+        return {name for name in namespaces if not name or self._access.can_see(name)}
 
     def layer_records(self) -> list[LayerRecord]:
         """Return the layers of the visible images."""
@@ -91,11 +101,13 @@ class ScopedImageStore(ImageStore):
             for name in references
         }
         names = [add_namespace(namespace, name) for name, namespace in namespaces.items()]
-        if (existing := self._store.find(image.id)) is not None:
-            # Others may use the image, so it keeps its manifest and its blobs.
-            self.indexes.gc_candidates.update({*image.blobs} - {*existing.blobs})
-            image = replace(existing, tagged_ns=max(image.tagged_ns, existing.tagged_ns))
         owners = {*namespaces.values()} or {home}
+        if (existing := self._store.find(image.id)) is not None:
+            # Others may use the image, so it keeps its manifest, its blobs and its time.
+            self.indexes.gc_candidates.update({*image.blobs} - {*existing.blobs})
+            is_own = self.owners.get(image.id) == owners
+            tagged_ns = max(image.tagged_ns, existing.tagged_ns) if is_own else existing.tagged_ns
+            image = replace(existing, tagged_ns=tagged_ns)
         await self._store.put(image, layers, names, index, owners)
         # An older name in the home would hide the new one.
         if hiding := [add_namespace(home, name) for name in references if namespaces[name] != home]:
@@ -136,6 +148,10 @@ class ScopedImageStore(ImageStore):
             return
         used = {chain for other in store.all() if other.id != image_id for chain in other.chain_ids}
         await store.drop(image_id, [chain for chain in chain_ids if chain not in used])
+
+    def _list_own_namespaces(self, reference: str) -> Iterable[str]:
+        stored_name = self._get_projection().stored_names.get(reference, "")
+        return [*self._access.own_namespaces, split_namespace(stored_name)[0]]
 
     def _may_abbreviate(self, image_id: str) -> bool:
         return True

@@ -21,10 +21,14 @@ _MODES: Final = tuple(TrustMode)
 
 
 class ImageNames(Struct, frozen=True):
-    """The name by which a client asked for an image (None for its id), and all its local names."""
+    """The name by which a client asked for an image (None for its id), and its local names.
+
+    namespaces:  those whose names are in `local`, and whose proofs count for the client.
+    """
 
     requested: Reference | None
     local: tuple[Reference, ...]
+    namespaces: frozenset[str] = frozenset({""})
 
     @property
     def origins(self) -> list[Reference]:

@@ -8,14 +8,17 @@ from typing import Final
 import msgspec
 from msgspec import Raw, Struct
 
+from engine.trust.core.local_rules import ImageNames
+
 _MAX_PROOFS: Final = 8
 
 
-class StoredProof(Struct, frozen=True, kw_only=True):
+class StoredProof(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A signature of `digest`, a manifest or an index that is known to lead to the image.
 
     proof:  the `Proof` as JSON. It is decoded only if the policy has changed.
     signer, fingerprint, expires_ns:  the signer that it was last verified for, and until when.
+    namespace:  that of the scope whose request found it; "" if it counts for everyone.
     """
 
     digest: str
@@ -23,6 +26,7 @@ class StoredProof(Struct, frozen=True, kw_only=True):
     signer: str
     fingerprint: str
     expires_ns: int | None = None
+    namespace: str = ""
 
 
 def decode_proofs(document: bytes | None) -> list[StoredProof]:
@@ -33,8 +37,19 @@ def decode_proofs(document: bytes | None) -> list[StoredProof]:
         return []
 
 
+def select_proofs(document: bytes | None, names: ImageNames) -> list[StoredProof]:
+    """Return the proofs that count for a client: of its namespaces, and for its digest if any."""
+    return [
+        proof
+        for proof in decode_proofs(document)
+        if proof.namespace in names.namespaces and names.digest in ("", proof.digest)
+    ]
+
+
 def encode_proofs(newest: StoredProof, stored: Sequence[StoredProof]) -> bytes:
-    """Return the document with one more proof; the oldest is dropped at the limit."""
+    """Return the document with one more proof; its namespace's oldest is dropped at the limit."""
     key = newest.digest, newest.fingerprint
-    others = [proof for proof in stored if (proof.digest, proof.fingerprint) != key]
-    return msgspec.json.encode([newest, *others][:_MAX_PROOFS])
+    own = [proof for proof in stored if proof.namespace == newest.namespace]
+    older = [proof for proof in own if (proof.digest, proof.fingerprint) != key]
+    foreign = [proof for proof in stored if proof.namespace != newest.namespace]
+    return msgspec.json.encode([newest, *older][:_MAX_PROOFS] + foreign)

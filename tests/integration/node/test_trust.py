@@ -9,10 +9,15 @@ from dataclasses import replace
 import msgspec
 import pytest
 
+from api.access.scopes import ScopeIndex
 from api.errors import Internal
+from api.types.access import AccessScope
 from api.types.registry import AuthConfig
+from engine.core.images.namespaces import add_namespace
+from engine.images.access.views import restrict_to_task
 from engine.images.inspect import inspect
 from engine.images.pull import pull
+from engine.images.push import push
 from engine.images.remove import remove
 from engine.images.store import ImageStore
 from engine.trust.enforcer import TrustEnforcer
@@ -41,7 +46,9 @@ class TrustedNode:
     def __init__(self, root, host, signer):
         self.harness = ImageStoreHarness(root)
         self.env, self.host, self.signer = self.harness.env, host, signer
-        self.trust = TrustEnforcer(self.env, self.harness.records)
+        self.trust = TrustEnforcer(
+            self.env.settings, self.env.clock, self.env.registry, self.harness.records
+        )
 
     async def apply(self, rule="refuse release", signer=None):
         rules = policy({f"{self.host}/*": rule}, [signer or self.signer])
@@ -54,13 +61,20 @@ class TrustedNode:
     async def load(self, name, layer):
         await self.harness.load(docker_archive([ImageSpec([f"{self.host}/{name}"], [layer])]))
 
-    async def check(self, name):
+    async def check(self, name, env=None):
+        env = env or self.env
         ref = name if name.startswith(("sha256:", "mine")) else f"{self.host}/{name}"
-        return await self.trust.check(ref, self.env.store.resolve(ref))
+        return await self.trust.check(env, ref, env.store.resolve(ref))
+
+    def scope(self, name):
+        scopes = [AccessScope(Name=each, Images=[f"{self.host}/*"]) for each in ("shop", "blog")]
+        return restrict_to_task(self.env, ScopeIndex(scopes), name)
 
     async def restart_without_registry(self):
         self.env = replace(self.env, store=ImageStore(self.harness.records), registry=NoRegistry())
-        self.trust = TrustEnforcer(self.env, self.harness.records)
+        self.trust = TrustEnforcer(
+            self.env.settings, self.env.clock, self.env.registry, self.harness.records
+        )
         await self.env.store.load()
         await self.trust.load()
 
@@ -100,6 +114,47 @@ async def test_unsigned_image_is_refused_by_name_by_id_and_under_another_tag(nod
         with pytest.raises(UntrustedImage, match="no signature was found"):
             await node.check(name)
     assert node.harness.actions().count("untrusted") == 4
+
+
+async def test_push_of_one_scope_puts_a_shared_image_under_no_rule_for_others(node):
+    await node.harness.load(docker_archive([ImageSpec(["mine:1"], [UNSIGNED])]))
+    shop, image = node.scope("shop"), node.env.store.resolve("mine:1")
+    await shop.store.tag(f"{node.host}/shop/web:1", image)
+
+    await push(shop, f"{node.host}/shop/web", "1", None, None)
+
+    for env in (node.env, node.scope("blog")):
+        assert await node.check("mine:1", env) == await node.check(image.id, env) == []
+    with pytest.raises(UntrustedImage, match="no signature was found"):
+        await node.check("shop/web:1", shop)
+    stored_name = add_namespace("shop", f"{node.host}/shop/web:1")
+    with pytest.raises(UntrustedImage, match="no signature was found"):
+        await node.trust.check(node.env, stored_name, image)
+
+
+async def test_tag_of_one_scope_chooses_no_lenient_rule_for_others(node):
+    image = await node.pull("app:unsigned")
+    rules = {f"{node.host}/*": "refuse release", "docker.io/library/shop": "allow-local"}
+    await node.trust.set_swarm_policy(msgspec.json.encode(policy(rules, [node.signer])))
+
+    await node.scope("shop").store.tag("docker.io/library/shop:1", image)
+
+    assert await node.check(image.id, node.scope("shop")) == []
+    for env in (node.env, node.scope("blog")):
+        with pytest.raises(UntrustedImage, match="no signature was found"):
+            await node.check(image.id, env)
+
+
+async def test_names_and_proofs_of_one_scope_admit_an_image_for_no_other(node):
+    shop, blog = node.scope("shop"), node.scope("blog")
+    (image,) = await pull(shop, f"{node.host}/app:signed", "", "", None)
+    assert await node.check("app:signed", shop) == []
+    await blog.store.put(image, [], [f"{node.host}/other:1"])
+
+    with pytest.raises(UntrustedImage, match="other"):
+        await node.check("other:1", blog)
+    await node.restart_without_registry()
+    assert await node.check(image.id, node.scope("shop")) == await node.check(image.id) == []
 
 
 async def test_signed_image_runs_by_id_and_under_another_tag(node):
@@ -213,7 +268,9 @@ async def test_pull_stores_the_proof_from_a_private_registry(node, cosign, tmp_p
         with pytest.raises(UntrustedImage, match=f"`docker pull {private.host}/app:1`"):
             await node.check("app:1")
         name = f"{private.host}/app:1"
-        assert await node.trust.verify_pulled(name, [image], auth) == ["Signed by: release"]
+        assert await node.trust.verify_pulled(node.env, name, [image], auth) == [
+            "Signed by: release"
+        ]
         assert await node.check("app:1") == []
 
 
