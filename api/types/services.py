@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from msgspec import Struct, field
+from msgspec import UNSET, UnsetType, Struct, field
 
 from api.types.cluster_networks import Endpoint, EndpointSpec, NetworkAttachmentConfig
 from api.types.objects import Annotations, ClusterObject, ObjectVersion, Uint
@@ -114,10 +114,14 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
 
 
 class JobStatus(Struct, frozen=True, kw_only=True):
-    """A job's current iteration, and its start time."""
+    """A job's current iteration, and its start time.
+
+    NextExecution: when its schedule starts it next. Only a scheduled job has it; not in Docker.
+    """
 
     JobIteration: ObjectVersion = ObjectVersion()
     LastExecution: str = ZERO_TIME
+    NextExecution: str | UnsetType = UNSET
 
 
 class Service(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):

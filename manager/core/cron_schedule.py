@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime
 from enum import StrEnum
 from functools import cache
@@ -17,7 +17,9 @@ from api.cluster_errors import InvalidSpec
 from api.label_values import unquote
 from api.types.services import ServiceSpec
 from manager.core.cron_syntax import normalize_cron
-from manager.core.objects.service import JobRun
+from manager.core.objects.service import JobRun, Service
+from manager.core.objects.task import Task
+from api.types.tasks import TaskState
 
 LABEL: Final = "skep.schedule"
 _NS_PER_S: Final = 10**9
@@ -151,6 +153,52 @@ def compute_due_ns(schedule: CronSchedule, run: JobRun, now_ns: int) -> int:
     if not schedule.catch_up:
         since_ns = max(since_ns, now_ns - _ON_TIME_GRACE_NS)
     return schedule.next_ns(since_ns)
+
+
+def find_next_run_ns(service: Service, now_ns: int) -> int:
+    """Return the time of a job's next scheduled run; 0 without a valid schedule."""
+    if service.job is None or (schedule := _find_schedule(service)) is None:
+        return 0
+    return compute_due_ns(schedule, service.job, now_ns)
+
+
+def _find_schedule(service: Service) -> CronSchedule | None:
+    try:
+        return parse_schedule(service.spec)
+    except InvalidSpec:  # an older release stored it; the job's update status has the reason
+        return None
+
+
+def has_active_run(tasks: Iterable[Task], run: JobRun) -> bool:
+    """Return whether a task of a job's current run has not ended."""
+    return any(
+        task.job_iteration == run.iteration and task.status.State <= TaskState.RUNNING
+        for task in tasks
+    )
+
+
+def run_if_forced(
+    old: Service, new: Service, tasks: Iterable[Task], now_ns: int
+) -> tuple[Service, list[str]]:
+    """Start a scheduled job if its update is forced. Return it, and warnings if it does not start.
+
+    The run does not count as a scheduled one, so the next of those keeps its time.
+    """
+    run = new.job
+    if run is None or (schedule := _find_schedule(new)) is None:
+        return new, []
+    if new.spec.TaskTemplate.ForceUpdate <= old.spec.TaskTemplate.ForceUpdate:
+        is_changed = (old.spec.TaskTemplate, old.spec.Mode) != (new.spec.TaskTemplate, new.spec.Mode)
+        warning = "the job has a schedule, so it does not run now: --force starts a run"
+        return new, [warning] if is_changed else []
+    if schedule.overlap is not OverlapPolicy.REPLACE and has_active_run(tasks, run):
+        return new, [
+            f"no new run starts, because the job is still running: try again later, or set the "
+            f"label {LABEL}.overlap=replace"
+        ]
+    considered_ns = run.considered_ns or run.started_ns
+    forced = JobRun(iteration=run.iteration + 1, started_ns=now_ns, considered_ns=considered_ns)
+    return replace(new, job=forced), []
 
 
 def apply_overlap_policy(

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
 from api.types.services import UpdateState, UpdateStatus
-from api.types.tasks import TaskState
 from manager.core.cron_schedule import (
     CronSchedule,
     apply_overlap_policy,
     compute_due_ns,
+    has_active_run,
     parse_schedule,
 )
 from manager.core.objects.service import Service
@@ -157,10 +157,7 @@ def _build_start_run_change(
         if service is None or service.job is None:
             return False
         run = service.job
-        is_running = any(
-            task.job_iteration == run.iteration and task.status.State <= TaskState.RUNNING
-            for task in tx.tasks.by(service=service_id)
-        )
+        is_running = has_active_run(tx.tasks.by(service=service_id), run)
         new_run = apply_overlap_policy(schedule, run, is_running=is_running, now_ns=tx.now_ns)
         if new_run == run:
             return False

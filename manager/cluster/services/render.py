@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from api.types.cluster_networks import EndpointSpec
@@ -11,6 +12,7 @@ from api.types.objects import ObjectVersion
 from api.types.services import JobStatus, Service, ServiceStatus
 from api.types.tasks import TaskState
 from manager.core.allocator.networks import is_address_visible
+from manager.core.cron_schedule import find_next_run_ns
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service as StoredService
@@ -24,6 +26,7 @@ from process.times import to_api_time
 def to_api(
     service: StoredService,
     networks: Rows[Network],
+    now_ns: int,
     *,
     insert_defaults: bool = False,
     status: ServiceStatus | None = None,
@@ -39,7 +42,7 @@ def to_api(
     if insert_defaults:
         spec = with_defaults(spec)
         endpoint = replace(endpoint, Spec=spec.EndpointSpec or EndpointSpec())
-    job = service.job
+    job, next_ns = service.job, find_next_run_ns(service, now_ns)
     return Service(
         ID=service.id,
         Version=ObjectVersion(Index=service.meta.version_index),
@@ -55,6 +58,7 @@ def to_api(
         else JobStatus(
             JobIteration=ObjectVersion(Index=job.iteration),
             LastExecution=to_api_time(job.started_ns),
+            NextExecution=to_api_time(next_ns) if next_ns else UNSET,
         ),
     )
 

@@ -36,6 +36,7 @@ from manager.cluster.services.refs import resolve_service
 from manager.cluster.versions import effective_version
 from manager.core.compatibility import get_level
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
+from manager.core.cron_schedule import run_if_forced
 from manager.core.dependencies import check_cycles
 from manager.core.objects.owners import get_owner
 from manager.core.objects.service import JobRun, Service
@@ -106,11 +107,13 @@ async def update_service(
             else with_new_spec(service, new_spec, tx.now_ns),
             registry_auth=_select_registry_auth(service, registry_auth),
         )
+        job_tasks = tx.tasks.by(service=service.id) if service.job else ()
+        updated, run_warnings = run_if_forced(service, updated, job_tasks, tx.now_ns)
         read_meta = replace(service.meta, version_index=_effective_version(env, service, version))
         updated = replace(updated, meta=read_meta)
         monitor = env.rollout_monitor()
         update_warnings = store_update(tx, service, updated, principal.author, monitor)
-        return [*count_warnings, *update_warnings, *image.record(tx, service.id)]
+        return [*count_warnings, *run_warnings, *update_warnings, *image.record(tx, service.id)]
 
     warnings += await env.store.update(change)
     return ServiceUpdateResponse(Warnings=warnings or None)
