@@ -58,8 +58,9 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("rollout abort", "client.commands.rollout_actions:ABORT", "return all traffic to the old tasks, and stop the new ones"),
         Entry("rollout retry", "client.commands.rollout_actions:RETRY", "repeat an aborted rollout from the first step"),
 
-        Entry("service", "", "show a service's history, and roll back to an earlier revision"),
+        Entry("service", "", "show a service's history or schedule, and roll back to an earlier revision"),
         Entry("service history", "client.commands.service:HISTORY", "show the service's revisions, and who requested them"),
+        Entry("service schedules", "client.commands.service:SCHEDULES", "list the scheduled jobs, with their next runs"),
         Entry("service rollback", "client.commands.service:ROLLBACK", "roll back to an earlier revision"),
 
         Entry("autoscale", "", "show the load and the decisions of autoscaled services"),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from msgspec import UNSET, UnsetType, Struct, field
+from msgspec import UNSET, Struct, UnsetType, field
 
 from api.types.cluster_networks import Endpoint, EndpointSpec, NetworkAttachmentConfig
 from api.types.objects import Annotations, ClusterObject, ObjectVersion, Uint

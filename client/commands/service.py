@@ -1,14 +1,18 @@
-"""`skep service`: show a service's revision history, and roll back to an earlier revision."""
+"""`skep service`: show revisions and schedules, and roll back to an earlier revision."""
 
 from __future__ import annotations
 
 import argparse
 from collections.abc import Sequence
+from functools import partial
 from itertools import pairwise
 
+from msgspec import Struct
+
 from api.compatibility import HISTORIES
+from api.label_values import unquote
 from api.types.revisions import ServiceRevision
-from api.types.services import ServiceUpdateResponse
+from api.types.services import Service, ServiceUpdateResponse
 from client.command import Command
 from client.commands.rollout_watch import add_wait_flags, is_waiting, watch_rollback
 from client.connection.api_client import ApiClient, api_path, connect
@@ -20,6 +24,17 @@ from client.output.terminal import print_lines, print_warning
 from client.times import format_time
 
 _HEADINGS = ("REVISION", "CREATED", "BY", "IMAGE", "CHANGES")
+_SCHEDULE_HEADINGS = ("NAME", "SCHEDULE", "TIME ZONE", "NEXT RUN")
+_SCHEDULE_LABEL = "skep.schedule"
+
+
+class _ScheduledJob(Struct, frozen=True):
+    """`NextRun` is "" if the schedule has stopped, or the manager is older than 0.4.0."""
+
+    Name: str
+    Schedule: str
+    TimeZone: str
+    NextRun: str
 
 
 def add_service_argument(parser: argparse.ArgumentParser) -> None:
@@ -93,6 +108,34 @@ def _roll_back(args: argparse.Namespace) -> int:
     return watch_rollback(api, args) if is_waiting(args) else ExitCode.OK
 
 
+def _list_schedules(args: argparse.Namespace) -> int:
+    query = {"filters": {"label": [_SCHEDULE_LABEL]}}
+    services = connect(args).get("/services", list[Service], query=query)
+    jobs = [
+        _ScheduledJob(
+            service.Spec.Name,
+            unquote(service.Spec.Labels[_SCHEDULE_LABEL]),
+            unquote(service.Spec.Labels.get(f"{_SCHEDULE_LABEL}.timezone", "UTC")),
+            service.JobStatus.NextExecution or "",
+        )
+        for service in sorted(services, key=lambda service: service.Spec.Name)
+        if service.JobStatus is not None
+    ]
+    print_listing(args, jobs, _SCHEDULE_HEADINGS, _format_job, key=lambda job: job.Name)
+    return ExitCode.OK
+
+
+def _format_job(job: _ScheduledJob) -> Sequence[str]:
+    return job.Name, job.Schedule, job.TimeZone, format_time(job.NextRun) if job.NextRun else "-"
+
+
+SCHEDULES = Command(
+    description="List the jobs that have a schedule, with the time of each one's next run. "
+    "`docker service update --force JOB` runs one now.",
+    examples=("skep service schedules", "skep service schedules --format '{{.Name}} {{.NextRun}}'"),
+    add_arguments=partial(add_format_flags, quiet_help="print only the names"),
+    run=_list_schedules,
+)
 HISTORY = Command(
     description="List the revisions of a service, newest first: who requested each, and what it "
     "changed.",

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import argparse
+from contextlib import suppress
+from functools import partial
 
 from msgspec.structs import replace
 
-from api.errors import SkepError
+from api.errors import InvalidArgument, SkepError
 from api.types.stacks import (
     DEFAULT_DEADLINE_NS,
     DeployState,
@@ -72,8 +74,19 @@ def _build_request(api: ApiClient, args: argparse.Namespace) -> StackDeployReque
     stack = load_from_arguments(args)
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
-    pinned = pin_images(api, stack, args.resolve_image, auth)
+    pinned = pin_images(api, stack, args.resolve_image, auth, partial(_advise_on_auth, args))
     return StackDeployRequest(Spec=pinned, Prune=args.prune, RegistryAuth=auth)
+
+
+def _advise_on_auth(args: argparse.Namespace, image: str) -> str:
+    """Name the flag that would send the credentials which `docker login` has stored."""
+    with suppress(InvalidArgument):  # a broken credential helper must not stop this deploy
+        if not args.with_registry_auth and find_registry_auth(args, image):
+            return (
+                f"`docker login` has credentials for {image}, but only --with-registry-auth sends "
+                "them: without it, nodes may be unable to pull the image"
+            )
+    return ""
 
 
 def _add_plan_arguments(parser: argparse.ArgumentParser) -> None:

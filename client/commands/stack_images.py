@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
@@ -45,12 +46,17 @@ def get_image(service: ServiceSpec) -> str:
 
 
 def pin_images(
-    api: ApiClient, stack: StackSpec, policy: str, auth_by_service: dict[str, str]
+    api: ApiClient,
+    stack: StackSpec,
+    policy: str,
+    auth_by_service: dict[str, str],
+    advise: Callable[[str], str] = lambda _image: "",
 ) -> StackSpec:
     """Return the stack with digests and platforms from the registries.
 
     policy: `always`, `changed` or `never`. The manager keeps the stored digest of a tag that is
     sent without one.
+    advise: returns advice for an image whose registry gave no digest, or "".
     """
     stack = replace(stack, Services=[*map(_with_default_tag, stack.Services)])
     if policy == "never":
@@ -66,6 +72,8 @@ def pin_images(
     for image, remote in remotes.items():
         if isinstance(remote, str):
             print_warning(f"image {image} gets no new digest, so nodes may differ: {remote}")
+            if advice := advise(image):
+                print_warning(advice)
     services = [
         _pin(service, found)
         if isinstance(found := remotes.get(wanted.get(service.Name, "")), _RemoteImage)

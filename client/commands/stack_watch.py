@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import re
 
 from api.errors import NotFound
 from api.types.stacks import DeployState, ServiceState, StackStatus
@@ -18,6 +19,8 @@ WAIT_HELP = (
     "rolled back or superseded; 3: a rollout was paused by a failure or by missing data; 4: timed "
     "out, while the deploy continues; 5: no response from the daemon."
 )
+_PULL_DENIED = re.compile("no basic auth credentials|pull access denied|authentication required")
+_AUTH_HINT = "For a private registry, run `docker login`, and deploy with --with-registry-auth."
 
 
 def add_wait_flags(parser: argparse.ArgumentParser) -> None:
@@ -85,7 +88,8 @@ class _DeployWatch:
         ]
         exit_code = self._get_exit_code(status, revision.State)
         if exit_code is not None:
-            self.result = [*summary, *hints]
+            is_denied = exit_code is ExitCode.FAILED and any(map(_PULL_DENIED.search, summary))
+            self.result = [*summary, *hints, *([_AUTH_HINT] if is_denied else [])]
         elif revision.State is DeployState.ROLLING_BACK:
             lines.insert(0, summary[0])
         elif revision.State is DeployState.PAUSED:

@@ -8,16 +8,52 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
-from api.templates.errors import TemplateError
+from api.templates.errors import CallError, TemplateError
 from api.templates.execute import check_syntax, render
+from api.templates.formatting import format_value
+from api.templates.functions import PREDEFINED
 from api.templates.limits import Budget
 from api.templates.log_functions import LOG_FUNCTIONS
-from api.templates.values import Record, Value, from_runes
+from api.templates.values import Function, Record, Value, from_runes, type_name
 from client.output.table import format_table
 
 _NAME = "--format"
 _FIELD = re.compile(r"\.([A-Za-z]\w*)")
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z])(?=[A-Z])")
+
+
+class _Unlimited(Budget):
+    """The limits protect daemons from their clients; here, users run their own templates."""
+
+    def spend_steps(self, count: int) -> None:
+        """Allow any number of steps."""
+
+    def spend_text(self, size_bytes: int) -> None:
+        """Allow any amount of text."""
+
+
+def _join(budget: Budget, parts: Value, separator: bytes) -> bytes:
+    """Join a list of any values, as the `docker` command does. A missing list is empty."""
+    if not isinstance(parts, list | None):
+        raise CallError(f"expected a list; got {type_name(parts)}")
+    return separator.join(format_value(budget, part) for part in parts or ())
+
+
+def _index(budget: Budget, value: Value, *keys: Value) -> Value:
+    """Index as Go does, and also an object, whose fields are the keys of its JSON."""
+    for key in keys:
+        if isinstance(value, Record) and isinstance(key, bytes) and key in value.fields:
+            value = value.fields[key]
+        else:
+            value = PREDEFINED["index"].call(budget, value, key)
+    return value
+
+
+_FUNCTIONS = {
+    **LOG_FUNCTIONS,
+    "join": Function(_join, (object, bytes)),
+    "index": Function(_index, (object,), object),
+}
 
 
 def check_template(text: str) -> None:
@@ -54,7 +90,7 @@ def _unescape(template: str) -> str:
 
 
 def _render(source: str, item: object) -> str:
-    output = render(_NAME, from_runes(source), _to_value(item), LOG_FUNCTIONS, Budget())
+    output = render(_NAME, from_runes(source), _to_value(item), _FUNCTIONS, _Unlimited())
     return output.decode(errors="replace")
 
 

@@ -16,10 +16,10 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.label_values import unquote
 from api.types.services import ServiceSpec
+from api.types.tasks import TaskState
 from manager.core.cron_syntax import normalize_cron
 from manager.core.objects.service import JobRun, Service
 from manager.core.objects.task import Task
-from api.types.tasks import TaskState
 
 LABEL: Final = "skep.schedule"
 _NS_PER_S: Final = 10**9
@@ -188,7 +188,10 @@ def run_if_forced(
     if run is None or (schedule := _find_schedule(new)) is None:
         return new, []
     if new.spec.TaskTemplate.ForceUpdate <= old.spec.TaskTemplate.ForceUpdate:
-        is_changed = (old.spec.TaskTemplate, old.spec.Mode) != (new.spec.TaskTemplate, new.spec.Mode)
+        is_changed = (old.spec.TaskTemplate, old.spec.Mode) != (
+            new.spec.TaskTemplate,
+            new.spec.Mode,
+        )
         warning = "the job has a schedule, so it does not run now: --force starts a run"
         return new, [warning] if is_changed else []
     if schedule.overlap is not OverlapPolicy.REPLACE and has_active_run(tasks, run):

@@ -31,7 +31,9 @@ from manager.cluster.env import ClusterEnv
 from manager.core.objects.stack import StackRevision, StackSnapshot
 from manager.core.objects.task import Task
 from manager.core.store.errors import ChangeTooLarge
+from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from manager.gateway.core.monitor import RolloutMonitor
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.source_specs import complete_spec, move_options_to_labels
 from manager.stacks.apply import apply_snapshot, apply_spec
@@ -73,6 +75,10 @@ async def plan_stack(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
     """Return the changes and faults of a deploy, and change nothing. Errors: InvalidArgument."""
     request = await _prepare_request(env, request)
     plan = await _plan(env, request, await check_request_images(env, request))
+    try:
+        _check_idle(env.store.view(), request.Spec.Name)
+    except DeployInProgress as error:
+        plan = replace(plan, Errors=[error.message, *plan.Errors])
     if env.rights is UNRESTRICTED:
         return plan
     from manager.access.core.redaction import hide_service_names  # noqa: PLC0415 - mostly off
@@ -126,7 +132,9 @@ def _complete_for_trial(spec: SecretSpec) -> SecretSpec:
 
 async def _plan(env: ClusterEnv, request: StackDeployRequest, images: StackImages) -> StackPlan:
     try:
-        return await env.store.dry_run(lambda tx: _try_deploy(tx, request, images))
+        return await env.store.dry_run(
+            lambda tx: _try_deploy(tx, request, images, env.rollout_monitor())
+        )
     except ChangeTooLarge as error:
         raise InvalidArgument(
             f"stack {request.Spec.Name} is too large for one deploy ({error.message}): split it, "
@@ -198,15 +206,18 @@ async def roll_back_stack(
     return await env.store.update(change)
 
 
-def _try_deploy(tx: Transaction, request: StackDeployRequest, images: StackImages) -> StackPlan:
+def _try_deploy(
+    tx: Transaction,
+    request: StackDeployRequest,
+    images: StackImages,
+    monitor: RolloutMonitor | None,
+) -> StackPlan:
     stack = request.Spec.Name
-    changeset = Changeset(tx, stack, "")
+    changeset = Changeset(tx, stack, "", monitor)
     baseline = take_snapshot(tx, stack, uses_stable_side=True)
     apply_spec(changeset, images.pin_request(request))
     images.record(changeset)
-    plan_id, latest = _compute_plan_id(changeset), find_latest(tx, stack)
-    if latest is not None and not latest.state.is_final:
-        changeset.warnings.append(DeployInProgress(latest).message)
+    plan_id = _compute_plan_id(changeset)
     start_revision(changeset, baseline, "", request.Deadline)  # it counts towards the size limit
     forecasts = _try_scheduler(changeset)
     for service in filter(None, map(tx.services.get, changeset.pruned_ids)):
@@ -268,7 +279,7 @@ def _commit(
     )
 
 
-def _check_idle(tx: Transaction, stack: str) -> None:
+def _check_idle(tx: View | Transaction, stack: str) -> None:
     latest = find_latest(tx, stack)
     if latest is not None and not latest.state.is_final:
         raise DeployInProgress(latest)

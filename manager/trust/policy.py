@@ -55,11 +55,11 @@ async def apply_policy(
 
     def change(tx: Transaction) -> bool:
         cluster = get_cluster(tx.clusters)
-        if cluster.trust_policy != policy and not is_dry_run:
+        if cluster.trust_policy != policy:
             tx.clusters.update(replace(cluster, trust_policy=policy))
         return cluster.trust_policy != policy
 
-    is_changed = await env.store.update(change)
+    is_changed = await (env.store.dry_run if is_dry_run else env.store.update)(change)
     view = env.store.view()
     services = sorted((s for s in view.services if not s.is_removed), key=lambda s: s.spec.Name)
     changes = [ImageChange(service.spec, service.registry_auth, service) for service in services]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -69,6 +70,9 @@ def test_tasks_move_to_a_node_that_returns(swarm: Cluster, manager: Host) -> Non
 def test_job_runs_on_its_cron_schedule(swarm: Cluster, manager: Host) -> None:
     create_image(swarm, "backup:1", "true")
     shell.run(manager, example("services.md", "schedule"))
+    listing = shell.run(manager, example("services.md", "run-now"))
+    wait_until(lambda: bool(tasks(manager, "backup")), "the forced run")
+    assert re.search(r"backup +0 3 \* \* \* +Europe/Berlin +\d{4}-", listing)
     manager.docker("service", "rm", "backup")
 
     shell.run(manager, example("services.md", "schedule", {"0 3 * * *": "*/5 * * * * *"}))

@@ -13,5 +13,7 @@ async def inspect_service(env: ClusterEnv, ref: str, *, insert_defaults: bool) -
     """Return the service with this id, name or id prefix. Errors: NoSuchService, AmbiguousRef."""
     view = env.store.view()
     service = resolve_service(view.services, ref)
-    rendered = to_api(service, view.unfiltered.networks, insert_defaults=insert_defaults)
+    rendered = to_api(
+        service, view.unfiltered.networks, env.store.now_ns(), insert_defaults=insert_defaults
+    )
     return env.redactor.hide(rendered, "service", get_owner(service))

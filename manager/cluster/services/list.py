@@ -33,7 +33,7 @@ async def list_services(
     name_filters = NameFilters(filters, extra_filters=("mode", "runtime"))
     modes = filters.get("mode", ())
     runtimes = filters.get("runtime", ()) or (RuntimeType.CONTAINER.value,)
-    view = env.store.view()
+    view, now_ns = env.store.view(), env.store.now_ns()
 
     def matches(service: StoredService) -> bool:
         return (
@@ -47,7 +47,9 @@ async def list_services(
     statuses = await _compute_statuses(view, page.items) if with_status else {}
 
     def render(service: StoredService) -> Service:
-        rendered = to_api(service, view.unfiltered.networks, status=statuses.get(service.id))
+        rendered = to_api(
+            service, view.unfiltered.networks, now_ns, status=statuses.get(service.id)
+        )
         return env.redactor.hide(rendered, "service", get_owner(service))
 
     return page.render(render)

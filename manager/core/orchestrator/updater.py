@@ -43,6 +43,8 @@ from process.times import from_api_time, to_api_time
 
 PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 _UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
+ROLLBACK_COMPLETED_MESSAGE = "rollback completed"
+"""The whole message after a rollback that was requested; after a failure, the cause follows."""
 _ROLLED_BACK_MESSAGE = "update rolled back"
 _BLOCKED_SEPARATOR = "; blocked: "
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
@@ -398,6 +400,6 @@ def _complete_update(draft: ServiceDraft, progress: _Progress, status: UpdateSta
         status,
         State=UpdateState.ROLLBACK_COMPLETED if is_rollback else UpdateState.COMPLETED,
         CompletedAt=to_api_time(draft.now_ns),
-        Message=f"rollback completed{reason}" if is_rollback else "update completed",
+        Message=f"{ROLLBACK_COMPLETED_MESSAGE}{reason}" if is_rollback else "update completed",
     )
     draft.add_action(SetUpdateStatus(draft.service.id, completed_status))

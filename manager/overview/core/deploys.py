@@ -11,7 +11,11 @@ from api.types.stacks import DeployState
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision
-from manager.core.orchestrator.updater import PAUSED_STATES, get_blocked_reason
+from manager.core.orchestrator.updater import (
+    PAUSED_STATES,
+    ROLLBACK_COMPLETED_MESSAGE,
+    get_blocked_reason,
+)
 from manager.core.rollout.changes import describe, is_latest_update
 from manager.core.rollout.reasons import is_halted, is_paused_manually
 from manager.core.store.query import View
@@ -46,8 +50,10 @@ def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) ->
         yield subject.report(Level.PROGRESS, "rolling-back", status.Message, list_tasks)
     elif status.State in PAUSED_STATES and not status.CompletedAt:
         yield subject.report(Level.ERROR, "update-paused", status.Message, list_tasks)
-    elif status.State == UpdateState.ROLLBACK_COMPLETED and is_recent(
-        from_api_time(status.CompletedAt or ""), now_ns
+    elif (
+        status.State == UpdateState.ROLLBACK_COMPLETED
+        and status.Message != ROLLBACK_COMPLETED_MESSAGE
+        and is_recent(from_api_time(status.CompletedAt or ""), now_ns)
     ):
         message = f"the last update was rolled back: {status.Message}"
         command = f"skep service history {subject.name}"

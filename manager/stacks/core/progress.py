@@ -105,7 +105,10 @@ def _assess_service(
     if rollout is not None:
         progress = replace(progress, progress_ns=rollout.since_ns)
     if rollout is not None and not rollout.is_finished:
-        return replace(progress, state=_get_rollout_state(rollout), message=describe(rollout))
+        # Beside the number of the stack's revision, this one needs its owner.
+        own = f"on revision {rollout.canary}"
+        message = describe(rollout).replace(own, f"{own} of the service", 1)
+        return replace(progress, state=_get_rollout_state(rollout), message=message)
     return _assess_tasks(view, revision, service, progress, now_ns)
 
 
@@ -160,7 +163,7 @@ def _assess_tasks(
     wake_times_ns = [*monitored_ns, *([pending.meta.updated_ns + NO_NODE_NS] if pending else [])]
     state, message = _find_obstacle(view, revision, service, failures, pending, now_ns) or (
         ServiceState.STARTING,
-        _describe_start(service, tasks, len(started), wanted),
+        _describe_start(service, tasks, len(started), wanted, _count_old_tasks(view, service)),
     )
     return replace(
         progress,
@@ -198,8 +201,23 @@ def _find_obstacle(
     return None
 
 
-def _describe_start(service: Service, tasks: list[Task], started: int, wanted: int) -> str:
+def _count_old_tasks(view: View | Transaction, service: Service) -> int:
+    """Return how many tasks still run with an earlier spec."""
+    return sum(
+        task.status.State is TaskState.RUNNING
+        and task.desired_state is TaskState.RUNNING
+        and is_up(view.nodes.get(task.node_id))
+        and is_outdated(view, service, task)
+        for task in view.tasks.by(service=service.id)
+    )
+
+
+def _describe_start(
+    service: Service, tasks: list[Task], started: int, wanted: int, old: int
+) -> str:
     text = f"{started} of {wanted} tasks {'run' if service.job is None else 'have completed'}"
+    if old:
+        text += f" as deployed, and {old} still {'runs' if old == 1 else 'run'} as before"
     waiting = [task for task in tasks if task.status.State < TaskState.RUNNING or task.status.Err]
     if not waiting:
         return text

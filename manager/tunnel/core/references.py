@@ -31,8 +31,18 @@ def require_task(view: View, ref: str) -> Task:
     """Return the task that `find_task` returns. Errors: NoSuchContainer, AmbiguousPrefix."""
     task = find_task(view, ref)
     if task is None:
-        raise NoSuchContainer(ref)
+        raise NoSuchContainer(ref + _suggest_task(view, ref))
     return task
+
+
+def _suggest_task(view: View, ref: str) -> str:
+    """Return a hint for a reference that is the name of a service; else ""."""
+    service = view.services.find(name=ref.removeprefix("/"))
+    if service is None or service.is_removed:
+        return ""
+    mode, name = service.spec.Mode, service.spec.Name
+    position = "1" if mode.Replicated else "0" if mode.ReplicatedJob else "NODE_ID"
+    return f": it is a service, so name one of its tasks, as in {name}.{position}"
 
 
 def require_exec_task(view: View, exec_id: str) -> Task:

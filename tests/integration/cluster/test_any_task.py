@@ -207,6 +207,7 @@ def test_other_operations_stay_local(swarm: Cluster, follower: Host) -> None:
     for host, ref in ((follower, "web.2"), (follower, "nothing"), (swarm[2], "web.1")):
         result = host.docker("exec", ref, "true", check=False)
         assert result.stderr.endswith(f"No such container: {ref}\n")
+    assert follower.docker("exec", "web", "true", check=False).stderr.endswith("as in web.1\n")
 
 
 def test_local_container_wins(follower: Host) -> None:

@@ -167,7 +167,10 @@ def test_stack_of_docker_is_taken_over_and_images_are_pinned_alike(follower: Hos
     assert shell.run(follower, plan) == "Stack idle has no changes.\n"
 
     shell.run(follower, f"V=2; {push}; {plan} --resolve-image changed")
-    assert "gets no new digest" in shell.run(follower, plan.replace("--with-registry-auth", ""))
+    warnings = shell.run(follower, plan.replace("--with-registry-auth", ""))
+    assert ("gets no new digest" in warnings, "only --with-registry-auth" in warnings) == (
+        True,
+    ) * 2
     output = shell.run(follower, plan, exit_code=7)
     assert f"    Image: {REGISTRY}/blog:latest@sha256:" in output
     shell.run(follower, f"skep stack deploy --detach=false {arguments}")

@@ -272,6 +272,7 @@ export interface ImageOptions {
 export interface JobStatus {
   JobIteration: ObjectVersion;
   LastExecution: string;
+  NextExecution: string;
 }
 
 export interface Limit {

@@ -56,6 +56,14 @@ def test_quiet_wait_prints_only_the_failure_and_escapes_it(
     )
 
 
+def test_refused_pull_names_the_flag_for_credentials(capsys: pytest.CaptureFixture[str]) -> None:
+    responses = [status("rolled_back", reason="no basic auth credentials")]
+
+    run_scripted(responses, "stack", "status", "-wq", "shop")
+
+    assert capsys.readouterr().err.endswith("deploy with --with-registry-auth.\n")
+
+
 def test_rollback_of_a_deploy_in_progress_succeeds_once_that_is_rolled_back(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

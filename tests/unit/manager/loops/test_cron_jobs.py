@@ -13,6 +13,8 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
+from manager.cluster.services.inspect import inspect_service
+from manager.cluster.services.update import update_service
 from manager.core.cron_schedule import CronSchedule, compute_due_ns, parse_schedule, uses_new_syntax
 from manager.core.objects.service import JobRun
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
@@ -54,6 +56,64 @@ async def test_job_runs_at_each_scheduled_time() -> None:
         await cluster.settle(lambda: runs(cluster, service_id) == [1])
         await pass_time(cluster, 5)
         await cluster.settle(lambda: runs(cluster, service_id) == [1, 2])
+
+
+async def force(cluster: ServiceCluster, service_id: str, count: int = 1) -> list[str]:
+    service = cluster.service(service_id)
+    template = replace(service.spec.TaskTemplate, ForceUpdate=count)
+    forced = replace(service.spec, TaskTemplate=template)
+    version = service.meta.version_index
+    return (await update_service(cluster.cluster.env, service_id, version, forced)).Warnings or []
+
+
+async def get_next_run(cluster: ServiceCluster, service_id: str) -> object:
+    service = await inspect_service(cluster.cluster.env, service_id, insert_defaults=False)
+    return service.JobStatus.NextExecution
+
+
+async def test_forced_update_runs_the_job_now_and_keeps_its_next_run() -> None:
+    async with service_cluster() as cluster:
+        for agent in cluster.agents.values():
+            agent.outcome = lambda _: S.COMPLETE
+        service_id = await cluster.create(cron_spec(at="*/5 * * * *"))
+        next_run = await get_next_run(cluster, service_id)
+
+        assert await force(cluster, service_id) == []
+        await cluster.settle(
+            lambda: [t.status.State for t in cluster.tasks(service_id)] == [S.COMPLETE]
+        )
+
+        assert next_run == await get_next_run(cluster, service_id) == "2023-11-14T22:15:00Z"
+        await pass_time(cluster, 2)
+        await cluster.settle(lambda: runs(cluster, service_id) == [1, 2])
+        assert await get_next_run(cluster, service_id) == "2023-11-14T22:20:00Z"
+
+
+@pytest.mark.parametrize(("overlap", "iteration"), [("skip", 1), ("wait", 1), ("replace", 2)])
+async def test_forced_run_replaces_an_active_one_only_if_allowed(
+    overlap: str, iteration: int
+) -> None:
+    async with service_cluster() as cluster:
+        service_id = await cluster.create(cron_spec(at="@yearly", overlap=overlap))
+        await force(cluster, service_id)
+        await cluster.settle(lambda: bool(cluster.tasks(service_id)))
+
+        warnings = await force(cluster, service_id, 2)
+
+        assert cluster.service(service_id).job.iteration == iteration
+        assert ["still running" in text for text in warnings] == [True] * (iteration == 1)
+
+
+async def test_plain_update_warns_that_it_starts_no_run() -> None:
+    async with service_cluster() as cluster:
+        service_id = await cluster.create(cron_spec(at="@yearly"))
+        version = cluster.service(service_id).meta.version_index
+        changed = replace(cron_spec(at="@yearly"), Mode=job(2))
+
+        response = await update_service(cluster.cluster.env, service_id, version, changed)
+
+        assert ["--force starts a run" in text for text in response.Warnings] == [True]
+        assert cluster.service(service_id).job.is_waiting
 
 
 async def test_run_is_skipped_while_the_previous_one_is_active() -> None:

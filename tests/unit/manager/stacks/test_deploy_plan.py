@@ -15,6 +15,8 @@ from api.types.services import UpdateConfig
 from api.types.stacks import DeployState, FieldChange, TaskForecast
 from api.types.tasks import Placement, RestartPolicy
 from manager.cluster.services.create import create_service
+from manager.stacks.core.history import find_latest
+from manager.stacks.core.progress import assess_deploy
 from manager.stacks.deploy import DeployInProgress, StackRefused
 from tests.stateful.specs import with_container
 from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB, job, replicas
@@ -209,5 +211,16 @@ def test_deploy_with_a_plan_id_needs_the_same_changes(shop: Shop) -> None:
 def test_stack_has_one_deploy_at_a_time(shop: Shop) -> None:
     shop.start(stack(service("web")))
 
-    with pytest.raises(DeployInProgress):
+    with pytest.raises(DeployInProgress) as refusal:
         shop.start(stack(service("web", "v2")))
+    assert shop.plan(stack(service("web", "v2"))).Errors == [refusal.value.message]
+
+
+def test_progress_counts_the_tasks_that_still_run_as_before(shop: Shop) -> None:
+    shop.deploy(stack(service("web")))
+    shop.start(stack(service("web", "v2")))
+    view = shop.env.store.view()
+
+    [progress] = assess_deploy(view, find_latest(view, "shop"), shop.env.store.now_ns())
+
+    assert progress.message == "0 of 2 tasks run as deployed, and 2 still run as before"

@@ -9,6 +9,7 @@ import { useQuery } from "~/state/query";
 import { ObjectLink } from "~/ui/Link";
 import { Card, Facts, Labels, PageHeader, Tabs } from "~/ui/layout";
 import { Loaded } from "~/ui/states";
+import { RelativeTime } from "~/ui/Time";
 import { Problems } from "~/widgets/Findings";
 import { LoadCharts } from "~/widgets/LoadCharts";
 import { Logs } from "~/widgets/Logs";
@@ -98,7 +99,7 @@ function Settings({ service }: { service: ServiceSummary }) {
   return (
     <Card title="Settings">
       <Loaded query={query}>
-        {({ Spec, Endpoint }) => {
+        {({ Spec, Endpoint, JobStatus }) => {
           const { ContainerSpec, Resources, Placement } = Spec.TaskTemplate;
           const ports = Endpoint.Ports?.map(
             (port) => `${port.PublishedPort ?? "any"} → ${port.TargetPort}/${port.Protocol}`,
@@ -110,6 +111,7 @@ function Settings({ service }: { service: ServiceSummary }) {
           ));
           const facts = {
             Mode: formatWords(service.Mode),
+            "Next run": JobStatus?.NextExecution && <RelativeTime time={JobStatus.NextExecution} />,
             Image: <code>{service.Image}</code>,
             Ports: ports?.join(", "),
             Secrets: secrets,

@@ -62,6 +62,7 @@ function ScaleDialog({ service: { ID, Name, DesiredTasks } }: Props) {
 }
 
 function RestartDialog({ service }: Props) {
+  const isJob = service.Mode.endsWith("job");
   const restart = () =>
     updateSpec<Service>(path`/services/${service.ID}`, ({ TaskTemplate }) => {
       TaskTemplate.ForceUpdate += 1;
@@ -73,11 +74,11 @@ function RestartDialog({ service }: Props) {
       confirm="Restart"
       isDangerous
       run={restart}
-      done={`Restarting ${service.Name}`}
+      done={isJob ? `Requested a run of ${service.Name}` : `Restarting ${service.Name}`}
     >
       <p>
-        {service.Mode.endsWith("job")
-          ? "The job runs again."
+        {isJob
+          ? "The job runs now. A schedule keeps its times."
           : "All tasks are replaced. With a rollout strategy, this starts a rollout, which waits at its gates."}
       </p>
       <RolloutWarning service={service} />

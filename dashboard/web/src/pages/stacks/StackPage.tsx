@@ -80,7 +80,7 @@ function Stack({ stack, tab }: { stack: StackSummary; tab: string }) {
 function DeployProgress({ stack, revision }: { stack: string; revision: number }) {
   const status = useQuery<StackStatus>(path`/stacks/${stack}`);
   return (
-    <Card title={`Deploy of revision ${revision}`}>
+    <Card title={`Deploy of revision ${revision} of the stack`}>
       <Loaded query={status}>
         {({ Services }) => (
           <Table

@@ -175,6 +175,14 @@ async def test_update(status: UpdateStatus, finding: str) -> None:
     assert await list_findings(replace(WEB, update_status=status), RUNNING) == [finding]
 
 
+async def test_requested_rollback_leaves_no_warning() -> None:
+    status = UpdateStatus(
+        State="rollback_completed", CompletedAt=to_api_time(NOW_NS), Message="rollback completed"
+    )
+
+    assert await list_findings(replace(WEB, update_status=status), RUNNING) == []
+
+
 @pytest.mark.parametrize(
     ("state", "reason", "finding"),
     [

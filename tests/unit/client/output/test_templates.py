@@ -1,0 +1,38 @@
+"""Templates of --format work on every value that the API returns."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from msgspec import Struct
+
+from client.output.templates import render_items
+
+
+class Row(Struct):
+    """An object of a listing."""
+
+    Name: str
+    Numbers: list[int]
+    Missing: list[str] | None = None
+
+
+@pytest.mark.parametrize(
+    ("template", "line"),
+    [
+        ('{{join .Numbers ","}}', "1,2"),
+        ('{{join .Missing ","}}.', "."),
+        ('{{index . "Name"}} {{index . "Numbers" 1}}', "web 2"),
+    ],
+)
+def test_function_accepts_the_values_of_json(template: str, line: str) -> None:
+    assert render_items(template, [Row("web", [1, 2])]) == [line]
+
+
+def test_large_object_has_no_limit() -> None:
+    numbers = list(range(20_000))
+
+    [line] = render_items("{{json .}}", [Row("web", numbers)])
+
+    assert json.loads(line)["Numbers"] == numbers
