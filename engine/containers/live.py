@@ -78,6 +78,7 @@ class LiveContainer:
     stop_requested:    the user stopped the container, so the restart policy does not apply.
     skip_auto_remove:  AutoRemove does not apply to this exit (`docker restart`).
     expects_inspect:   a client has requested the log and will inspect next; see `RecentExit`.
+    has_pending_oom:   the container has run out of memory, and the event is not yet published.
     failures:          consecutive runs with a nonzero exit code.
     restart_attempts:  consecutive restarts by the restart policy, for the back-off.
     readers:           clients that are still reading the process's output.
@@ -98,6 +99,7 @@ class LiveContainer:
     stop_requested: bool = False
     skip_auto_remove: bool = False
     expects_inspect: bool = False
+    has_pending_oom: bool = False
     failures: int = 0
     restart_attempts: int = 0
     readers: set[asyncio.Future[None]] = field(default_factory=set)

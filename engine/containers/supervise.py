@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import structlog
@@ -15,6 +16,7 @@ from engine.containers.events import publish_event
 from engine.containers.health import watch_health
 from engine.containers.inspect import render_container
 from engine.containers.launch import launch
+from engine.containers.live import LiveContainer
 from engine.containers.log_delivery import start_delivery
 from engine.containers.log_rotation import rotate_in_background
 from engine.containers.recent_exits import RETENTION_S, RecentExit
@@ -44,12 +46,39 @@ def supervise(env: ContainersEnv, container_id: str, monitored: MonitoredProcess
 async def _wait_for_exit(
     env: ContainersEnv, container_id: str, monitored: MonitoredProcess
 ) -> None:
-    with rotate_in_background(env, container_id, monitored):
+    on_oom = partial(_schedule_oom_report, env, container_id)
+    with (
+        rotate_in_background(env, container_id, monitored),
+        env.monitor.watch_oom(monitored, on_oom) as had_oom,
+    ):
+        # Before the watch began: at the very start, or while the daemon was down.
+        if had_oom and not env.store.get(container_id).state.oom_killed:
+            on_oom()
         exit_status = await env.monitor.wait(monitored)
     async with env.live.get_or_create(container_id).lock:
         record = env.store.find(container_id)
         if record is not None and record.state.has_process:
             await handle_exit(env, record, exit_status)
+
+
+def _schedule_oom_report(env: ContainersEnv, container_id: str) -> None:
+    live = env.live.get_or_create(container_id)
+    if not live.has_pending_oom and not env.live.is_closing:
+        live.has_pending_oom = True
+        env.live.spawn(_report_oom(env, container_id, live), f"oom:{container_id}")
+
+
+async def _report_oom(env: ContainersEnv, container_id: str, live: LiveContainer) -> None:
+    """Publish `oom` and set `OOMKilled` while the container runs, unless its exit was faster."""
+    async with live.lock:
+        record = env.store.find(container_id)
+        is_pending, live.has_pending_oom = live.has_pending_oom, False
+        if not is_pending or record is None or not record.state.has_process:
+            return
+        env.store.set(replace(record, state=replace(record.state, oom_killed=True)))
+        publish_event(env, record, "oom")
+        if not record.state.oom_killed:
+            await env.store.save(container_id)
 
 
 async def handle_exit(
@@ -63,6 +92,9 @@ async def handle_exit(
     live = env.live.get_or_create(record.id)
     if exit_status.exit_code is None:
         await _kill_unmonitored(env, record)
+    has_new_oom = live.has_pending_oom or (exit_status.oom_killed and not record.state.oom_killed)
+    live.has_pending_oom = False
+    exit_status = replace(exit_status, oom_killed=has_new_oom or record.state.oom_killed)
     record, will_restart = _apply_exit(env, record, exit_status)
     uptime_s = max(record.state.finished_ns - record.state.started_ns, 0) // _SECOND_NS
     will_remove = record.host_config.AutoRemove and not live.skip_auto_remove and not will_restart
@@ -74,7 +106,7 @@ async def handle_exit(
     if live.health_task is not None:
         live.health_task.cancel()
         live.health_task = None
-    if record.state.oom_killed:
+    if has_new_oom:
         publish_event(env, record, "oom")
     publish_event(
         env, record, "die", exitCode=str(record.state.exit_code), execDuration=str(uptime_s)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -132,6 +132,11 @@ class Monitor(Protocol):
 
         Several callers may wait concurrently.
         """
+
+    def watch_oom(
+        self, monitored: MonitoredProcess, on_oom: Callable[[], None]
+    ) -> AbstractContextManager[bool]:
+        """Call `on_oom` whenever a container runs out of memory; yield whether it has before."""
 
     def last_exit(self, directory: Path) -> MonitorExit | None:
         """Return the exit that the monitor recorded while the daemon was down, if any."""

@@ -37,7 +37,8 @@ class FakeAttachments:
         await put_overlay(self.daemon.overlay, SHOP)
         if self.failing:
             raise Internal("cut off")
-        return AssignedAddresses("shop", ("10.0.7.2",)) if network in {"shop", "shop_net"} else None
+        granted = tuple(addresses) or ("10.0.7.2",)
+        return AssignedAddresses("shop", granted) if network in {"shop", "shop_net"} else None
 
     def release_unused(self) -> None:
         """Count the call."""

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 
@@ -87,6 +87,12 @@ class FakeMonitor:
     async def wait(self, monitored: MonitoredProcess) -> MonitorExit:
         """Wait until the test calls `exit`."""
         return await asyncio.shield(self.running[monitored.directory])
+
+    def watch_oom(
+        self, monitored: MonitoredProcess, on_oom: Callable[[], None]
+    ) -> AbstractContextManager[bool]:
+        """Never call `on_oom`: memory does not run out."""
+        return nullcontext(enter_result=False)
 
     def last_exit(self, directory: Path) -> MonitorExit | None:
         """Return None: no exit is ever missed."""

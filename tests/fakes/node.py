@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn, cast
@@ -88,6 +88,8 @@ class Machine:
         self.steps: list[str] = []
         self.processes: dict[str, MonitoredProcess] = {}
         self.exits: dict[str, MonitorExit] = {}
+        self.links: dict[str, Sequence[LinkSpec]] = {}
+        self.ooms: set[str] = set()
         self.records = FakeRecords(self._spend)
         self.texts: dict[str, str] = {}
         self.disk = FakeVolumeDisk()
@@ -195,6 +197,8 @@ class _Monitor:
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
         self._waiting: dict[str, asyncio.Future[MonitorExit]] = {}
+        self._on_oom: dict[str, Callable[[], None]] = {}
+        self.specs: dict[str, MonitorSpec] = {}
         self.refusal: RuntimeFailed | None = None
 
     @asynccontextmanager
@@ -206,6 +210,7 @@ class _Monitor:
         if self.refusal is not None:
             self._machine.release("state", spec.container_id)
             raise self.refusal
+        self.specs[spec.container_id] = spec
         pid = 100 + len(self._machine.steps)
         monitored = MonitoredProcess(spec.bundle, pid, 1, pid + 1)
         self._machine.processes[spec.container_id] = monitored
@@ -224,12 +229,28 @@ class _Monitor:
         future = self._waiting.setdefault(key, asyncio.get_running_loop().create_future())
         return await asyncio.shield(future)
 
+    @contextmanager
+    def watch_oom(self, monitored: MonitoredProcess, on_oom: Callable[[], None]) -> Iterator[bool]:
+        key = monitored.directory.name
+        self._on_oom[key] = on_oom
+        try:
+            yield key in self._machine.ooms
+        finally:
+            del self._on_oom[key]
+
+    def run_out_of_memory(self, container_id: str) -> None:
+        self._machine.ooms.add(container_id)
+        if on_oom := self._on_oom.get(container_id):
+            on_oom()
+
     def last_exit(self, directory: Path) -> MonitorExit | None:
         return self._machine.exits.get(directory.name)
 
     def end(self, container_id: str, code: int | None, *, oom: bool = False) -> None:
         if self._machine.processes.pop(container_id, None) is None:
             return
+        oom = oom or container_id in self._machine.ooms
+        self._machine.ooms.discard(container_id)
         exit_status = MonitorExit(code, oom_killed=oom, finished_ns=self._machine.clock.now_ns())
         future = self._waiting.pop(container_id, None)
         if future is None:
@@ -336,6 +357,9 @@ class _Rootfs:
     async def make_directory(self, root: Path, path: str) -> None:
         return
 
+    async def add_standard_files(self, root: Path) -> None:
+        return
+
 
 class _Kernel:
     def features(self) -> KernelFeatures:
@@ -379,6 +403,7 @@ class _Links:
         finally:
             # As in the real adapter, a cancelled call still completes.
             self._machine.acquire("netns", key)
+        self._machine.links[key] = links
 
     async def close_namespace(self, key: str, host_names: Sequence[str]) -> None:
         await asyncio.sleep(0)
@@ -395,6 +420,9 @@ class _Links:
 
     async def route_by_source(self, key: str, routes: object) -> None:
         return
+
+    async def ensure_parent(self, name: str) -> bool:
+        return False
 
     async def ensure_bridge(self, spec: BridgeSpec) -> None:
         return

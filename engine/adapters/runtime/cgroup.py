@@ -98,16 +98,16 @@ def memory_cgroup(pid: int) -> str:
     return unified_path
 
 
-def has_oom_kill(directory: str) -> bool:
-    """Return whether the OOM killer has killed a process of this cgroup."""
+def count_oom_kills(directory: str) -> int:
+    """Return how many processes of this cgroup the OOM killer has killed."""
     for name in ("memory.oom_control", "memory.events"):
         try:
             lines = Path(directory, name).read_text().splitlines()
         except OSError:
             continue
         counts = dict(line.split(maxsplit=1) for line in lines if " " in line)
-        return counts.get("oom_kill", "0") != "0"
-    return False
+        return int(counts.get("oom_kill", "0"))
+    return 0
 
 
 def count_slice_kills(cgroup: str) -> int:

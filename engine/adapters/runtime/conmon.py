@@ -16,7 +16,7 @@ import os
 import sys
 import termios
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 
 import msgspec
@@ -46,6 +46,7 @@ from engine.adapters.runtime.conmon_process import (
 from engine.adapters.runtime.conmon_stream import ConmonStream, connect
 from engine.adapters.runtime.late_output import PostExitOutput, open_output_pipes
 from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
+from engine.adapters.runtime.oom_watch import OomWatcher
 from engine.adapters.runtime.runtime_command import build_global_arguments, find_binary, state_root
 from engine.ports.runtime import (
     CreateContainer,
@@ -71,6 +72,7 @@ class Conmon:
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
         self._warmup = MigrationWarmup()
+        self._oom_watcher = OomWatcher()
         self._wait_tasks: dict[tuple[int, int], asyncio.Task[MonitorExit]] = {}
 
     @contextlib.asynccontextmanager
@@ -184,6 +186,16 @@ class Conmon:
             self._wait_tasks[key] = task
             task.add_done_callback(lambda _: self._wait_tasks.pop(key, None))
         return await asyncio.shield(task)
+
+    @contextlib.contextmanager
+    def watch_oom(self, monitored: MonitoredProcess, on_oom: Callable[[], None]) -> Iterator[bool]:
+        """Watch a container's memory cgroup; see `Monitor.watch_oom`."""
+        identity = read_identity(monitored.directory)
+        if identity is None or not identity.memory_cgroup:
+            yield False
+            return
+        with self._oom_watcher.watch(identity.memory_cgroup, on_oom):
+            yield was_oom_killed(monitored.directory)
 
     def last_exit(self, directory: Path) -> MonitorExit | None:
         """Read the exit status from the monitor's exit file; None if there is none."""

@@ -10,8 +10,8 @@ import msgspec
 from api.errors import Internal
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.cgroup import (
+    count_oom_kills,
     count_slice_kills,
-    has_oom_kill,
     memory_cgroup,
     was_killed_in_scope,
 )
@@ -55,7 +55,7 @@ def was_oom_killed(directory: Path) -> bool:
         return True
     identity = read_identity(directory)
     return identity is not None and (
-        has_oom_kill(identity.memory_cgroup)
+        count_oom_kills(identity.memory_cgroup) > 0
         or was_killed_in_scope(identity.memory_cgroup, identity.pid, identity.slice_oom_kills)
     )
 

@@ -72,3 +72,44 @@ async def test_restart_policy_restarts_after_the_back_off(daemon: Daemon) -> Non
     assert (Status.RESTARTING, Status.RUNNING) == (between, again.state.status)
     assert 1 == again.restart_count
     assert Status.EXITED is daemon.store.get(container_id).state.status
+
+
+async def test_each_oom_is_reported_while_the_container_runs(daemon: Daemon) -> None:
+    container_id = await run_container(daemon)
+
+    for _ in range(2):
+        daemon.monitor.run_out_of_memory(container_id)
+        await settled()
+    state = daemon.store.get(container_id).state
+    await exit_container(daemon, container_id, 0)
+
+    assert (state.status, state.oom_killed) == (Status.RUNNING, True)
+    assert daemon.actions() == ["create", "start", "oom", "oom", "die"]
+    assert daemon.store.get(container_id).state.oom_killed
+
+
+async def test_oom_that_ends_the_container_is_reported_once_before_the_exit(daemon: Daemon) -> None:
+    container_id = await run_container(daemon)
+    await settled()
+
+    daemon.monitor.run_out_of_memory(container_id)
+    await exit_container(daemon, container_id, 137)
+
+    assert daemon.actions() == ["create", "start", "oom", "die"]
+
+
+async def test_oom_while_the_daemon_was_down_is_reported_once(daemon: Daemon) -> None:
+    container_id = await run_container(daemon)
+    await settled()
+    await daemon.kill()
+    daemon.monitor.run_out_of_memory(container_id)
+
+    actions = []
+    for _ in range(2):
+        restarted = Daemon(daemon.machine)
+        await restarted.boot()
+        await settled()
+        await restarted.kill()
+        actions.append(restarted.actions())
+
+    assert actions == [["oom"], []]
