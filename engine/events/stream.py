@@ -39,7 +39,7 @@ class EventQuery(msgspec.Struct, frozen=True, kw_only=True):
 class EventStream:
     """Streams events as JSON lines: past events from `since`, then live events up to `until`.
 
-    Without `since`, no past events are sent. If `until` is in the past, only past events are sent.
+    Either bound requests the past events. If `until` is in the past, only past events are sent.
     The constructor subscribes and reads the history atomically, before the response headers are
     sent, so no event is lost or duplicated. The stream ends if the client falls too far behind.
     Close it with `aclose`.
@@ -53,7 +53,7 @@ class EventStream:
         self._query = query
         self._matches = compile_filters(query.filters)
         self._history: list[EventMessage] = []
-        if query.since_ns is not None:
+        if query.since_ns is not None or query.until_ns is not None:
             self._history = bus.history(query.since_ns, query.until_ns, query.check)
         self._subscription = bus.subscribe(query.check)
 

@@ -46,13 +46,24 @@ async def test_since_and_until_return_history_and_end_the_stream() -> None:
     assert 0 == bus.listener_count
 
 
-async def test_without_since_there_is_no_history() -> None:
+async def test_until_alone_returns_the_history_up_to_it() -> None:
     clock = FakeClock()
+    first_ns = clock.now_ns()
     bus = bus_with_history(clock)
 
-    query = EventQuery(until_ns=clock.now_ns(), filters={})
+    query = EventQuery(until_ns=first_ns + 10**9, filters={})
 
-    assert [] == await read_actions(EventStream(bus, clock, query))
+    assert await read_actions(EventStream(bus, clock, query)) == ["create", "start"]
+
+
+async def test_without_bounds_there_is_no_history() -> None:
+    clock = FakeClock()
+    bus = bus_with_history(clock)
+    chunks = EventStream(bus, clock, EventQuery(filters={}))
+
+    bus.publish("container", "rename", "a", {})
+
+    assert [message["Action"] for message in lines(await anext(chunks))] == ["rename"]
 
 
 async def test_live_events_follow_history_without_gap_or_repetition() -> None:
