@@ -8,6 +8,7 @@ rejected. Duplicates with equal values are harmless, and docker-java sends them.
 from __future__ import annotations
 
 import json
+import re
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any
@@ -29,6 +30,12 @@ from api.errors import InvalidArgument
 # higher than that of array elements and objects, which are each validated later.
 VALUE_LIMIT = 25_000
 MEMBER_LIMIT = 110_000
+# An entry of `ExposedPorts` or `PortBindings`. Clients send a range as one entry for each port.
+_BINDING = rb'\{(?:"\w{1,8}": ?"[\w.:-]{0,45}"(?:, ?)?){0,2}\}'
+_PORT_ENTRY = re.compile(
+    rb'"\d{1,5}/(?:tcp|udp|sctp)": ?(?:\{\}|\[%b(?:, ?%b)?\]),' % (_BINDING, _BINDING)
+)
+_MAX_PORT_ENTRIES = 4 * 65535  # every port of TCP and UDP, in both maps
 _EXCESSIVE_NESTING = b"[" * 1000
 _MAX_CANONICAL_BYTES = 16 << 10
 _MAX_FIELDS = 1000
@@ -41,7 +48,7 @@ class TooManyValues(InvalidArgument):
     def __init__(self) -> None:
         super().__init__(
             f"invalid JSON: too many values: the limit is {VALUE_LIMIT} objects and array "
-            f"elements, and {MEMBER_LIMIT} keys"
+            f"elements, and {MEMBER_LIMIT} keys; a service's published port counts as two values"
         )
 
 
@@ -52,6 +59,11 @@ class DuplicateKey(InvalidArgument):
         super().__init__(
             f"invalid JSON: duplicate key {json.dumps(key[:64])} with different values"
         )
+
+
+def strip_ports(raw: bytes) -> bytes:
+    """Return a container's JSON without its ports, which have their own limit. For counting."""
+    return _PORT_ENTRY.sub(b"", raw, _MAX_PORT_ENTRIES) if len(raw) > VALUE_LIMIT else raw
 
 
 def check_value_count(raw: bytes) -> None:

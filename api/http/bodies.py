@@ -22,10 +22,11 @@ from api.http.hijack import get_connection
 from api.http.principals import get_annotations
 from api.http.routing import Dependency, Depends, Endpoint, find_dependency
 from api.json_errors import describe_json_error
-from api.json_keys import KeyScanner, check_value_count, decode_if_canonical
+from api.json_keys import KeyScanner, check_value_count, decode_if_canonical, strip_ports
 from process.tasks import race
 
 JSON_LIMIT_BYTES = 4 << 20
+_WITH_PORTS_LIMIT_BYTES = 16 << 20
 # Larger bodies are decoded in a thread, so that they do not block the event loop.
 INLINE_LIMIT_BYTES = 128 << 10
 
@@ -47,23 +48,23 @@ class BodyTooLarge(SkepError):
         super().__init__(f"request body too large: the limit is {limit_bytes} bytes")
 
 
-def body(kind: type[Any], *, optional: bool = False) -> Depends:
+def body(kind: type[Any], *, optional: bool = False, has_ports: bool = False) -> Depends:
     """Return the dependency that decodes a request's JSON body into `kind`, a Struct.
 
     Null means absent, and field names ignore case; conflicting duplicate keys fail. An optional
-    body defaults to `kind()`.
+    body defaults to `kind()`. With `has_ports`, a container's ports do not count for the limits.
     Use:     `Annotated[ContainerCreateRequest, body(ContainerCreateRequest)]`.
     Errors:  InvalidArgument with the field's path; BodyTooLarge.
     """
-    return Depends(build_body_reader(kind, optional=optional))
+    return Depends(build_body_reader(kind, optional=optional, has_ports=has_ports))
 
 
-def build_body_reader(kind: type[Any], *, optional: bool) -> Dependency:
+def build_body_reader(kind: type[Any], *, optional: bool, has_ports: bool = False) -> Dependency:
     """Return the function behind `body`."""
-    decode = build_json_decoder(kind)
+    decode = build_json_decoder(kind, has_ports=has_ports)
 
     async def read(request: Request) -> Any:
-        raw = await read_json(request)
+        raw = await read_json(request, has_ports=has_ports)
         if not raw:
             if optional:
                 return kind()
@@ -86,7 +87,7 @@ def find_json_body(endpoint: Endpoint) -> tuple[type[Any], bool] | None:
     return next((_JSON_BODIES[call] for call in calls if call in _JSON_BODIES), None)
 
 
-def build_json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:
+def build_json_decoder(kind: type[Any], *, has_ports: bool = False) -> Callable[[bytes], Any]:
     """Return the function that decodes requests' JSON into `kind`. Errors: InvalidArgument."""
 
     @cache
@@ -95,7 +96,7 @@ def build_json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:
         return msgspec.json.Decoder(kind), build_normalizer(kind), KeyScanner(kind)
 
     def decode(raw: bytes) -> Any:
-        check_value_count(raw)
+        check_value_count(strip_ports(raw) if has_ports else raw)
         decoder, normalize, scanner = build_decoders()
         try:
             if (members := decode_if_canonical(raw)) is not None:
@@ -131,12 +132,14 @@ def _has_exact_keys(scanner: KeyScanner, raw: bytes) -> bool:
         raise
 
 
-async def read_json(request: Request) -> bytes:
+async def read_json(request: Request, *, has_ports: bool = False) -> bytes:
     """Return the body of a JSON request, b"" if it has none.
 
     Errors:  InvalidArgument for another content type; BodyTooLarge.
     """
-    raw = await read_body(request)
+    raw = await read_body(request, _WITH_PORTS_LIMIT_BYTES if has_ports else JSON_LIMIT_BYTES)
+    if len(raw) > JSON_LIMIT_BYTES < len(await asyncio.to_thread(strip_ports, raw)):
+        raise BodyTooLarge
     if raw:
         _check_content_type(get_header(request.scope, b"content-type"))
     return raw

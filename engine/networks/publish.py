@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 from msgspec.structs import replace
 
@@ -21,6 +22,9 @@ from engine.core.networks.bindings import (
 from engine.core.networks.firewall import WILDCARDS, PortMapping, is_proxied, select_container_ip
 from engine.networks.default_gateway import PortMappingEndpoint
 from engine.networks.env import NetworksEnv
+
+# The host addresses on which a port is published, by protocol and port.
+_TakenPorts = defaultdict[tuple[str, int], list[str]]
 
 
 class PublishingFailed(SkepError):
@@ -42,6 +46,11 @@ def reserve_ports(
     mode `routed`, no host port is used and the container's own port is opened instead.
     Errors:  PortAllocated, PortInUse, HostAddressUnavailable, AddressFamilyUnavailable, NoFreePort.
     """
+    if not requests:
+        return []
+    taken: _TakenPorts = defaultdict(list)
+    for sandbox in env.store.all_sandboxes():
+        _mark_taken(taken, sandbox.port_mappings)
     with ExitStack() as undo:
         reserved = [
             mapping for request in requests for mapping in _build_routed_mappings(request, target)
@@ -49,11 +58,17 @@ def reserve_ports(
         endpoint = _without_routed_addresses(target)
         for request in requests:
             addresses = _select_bind_addresses(request, endpoint, default_ip, target.routed)
-            added = _reserve_first_free_port(env, request, endpoint, addresses, reserved)
+            added = _reserve_first_free_port(env, request, endpoint, addresses, taken)
             undo.callback(release_ports, env, added)
+            _mark_taken(taken, added)
             reserved += added
         undo.pop_all()
         return reserved
+
+
+def _mark_taken(taken: _TakenPorts, mappings: Iterable[PortMapping]) -> None:
+    for mapping in mappings:
+        taken[mapping.protocol, mapping.host_port].append(mapping.host_ip)
 
 
 def _build_routed_mappings(request: PortRequest, target: PortMappingEndpoint) -> list[PortMapping]:
@@ -146,20 +161,18 @@ def _reserve_first_free_port(
     request: PortRequest,
     endpoint: EndpointSettings,
     addresses: list[str],
-    reserved: list[PortMapping],
+    taken: _TakenPorts,
 ) -> list[PortMapping]:
     if not addresses:
         return []
+    if request.first and request.first == request.last:
+        return _reserve_on_addresses(env, request, request.first, addresses, endpoint, taken)
     ephemeral_range = env.reservations.ephemeral_range()
-    may_try_next_port = request.first == 0 or request.last > request.first
     for port in iter_candidate_ports(
         request, ephemeral_range, env.store.next_ephemeral_port(ephemeral_range)
     ):
-        try:
-            return _reserve_on_addresses(env, request, port, addresses, endpoint, reserved)
-        except (PortAllocated, PortInUse):
-            if not may_try_next_port:
-                raise
+        with suppress(PortAllocated, PortInUse):
+            return _reserve_on_addresses(env, request, port, addresses, endpoint, taken)
     raise NoFreePort
 
 
@@ -169,7 +182,7 @@ def _reserve_on_addresses(
     port: int,
     addresses: list[str],
     endpoint: EndpointSettings,
-    reserved: list[PortMapping],
+    taken: _TakenPorts,
 ) -> list[PortMapping]:
     with ExitStack() as undo:
         mappings: list[PortMapping] = []
@@ -178,7 +191,8 @@ def _reserve_on_addresses(
                 host_ip, endpoint.IPAddress, endpoint.GlobalIPv6Address
             )
             mapping = PortMapping(request.protocol, host_ip, port, container_ip, request.port)
-            _check_port_free(env, mapping, reserved)
+            if any(_addresses_overlap(host_ip, ip) for ip in taken[request.protocol, port]):
+                raise PortAllocated(host_ip, port)
             try:
                 env.reservations.reserve(request.protocol, host_ip, port)
             except HostAddressUnavailable:
@@ -190,17 +204,6 @@ def _reserve_on_addresses(
             mappings.append(mapping)
         undo.pop_all()
         return mappings
-
-
-def _check_port_free(env: NetworksEnv, candidate: PortMapping, reserved: list[PortMapping]) -> None:
-    others = [mapping for sandbox in env.store.all_sandboxes() for mapping in sandbox.port_mappings]
-    for other in (*others, *reserved):
-        is_same_port = (other.protocol, other.host_port) == (
-            candidate.protocol,
-            candidate.host_port,
-        )
-        if is_same_port and _addresses_overlap(other.host_ip, candidate.host_ip):
-            raise PortAllocated(candidate.host_ip, candidate.host_port)
 
 
 def _addresses_overlap(first: str, second: str) -> bool:

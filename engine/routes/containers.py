@@ -84,7 +84,7 @@ async def create_container(
     request: Request,
     query: Query,
     env: Containers,
-    spec: Annotated[ContainerCreateRequest, body(ContainerCreateRequest)],
+    spec: Annotated[ContainerCreateRequest, body(ContainerCreateRequest, has_ports=True)],
 ) -> Response:
     """Create a container. Returns 400, 404 (no image for the platform) or 409 (name in use)."""
     version = get_api_version(request)

@@ -75,7 +75,7 @@ async def commit_container(
     query: Query,
     env: Containers,
     images: Images,
-    config: Annotated[ContainerConfig, body(ContainerConfig, optional=True)],
+    config: Annotated[ContainerConfig, body(ContainerConfig, optional=True, has_ports=True)],
 ) -> Response:
     """Create an image from a container. Returns 201 with the image id, or 404."""
     spec = CommitRequest(

@@ -29,7 +29,12 @@ from api.http.bodies import (
 from api.http.held_response import MAX_HELD_BYTES, HeldResponse
 from api.http.hijack import get_connection
 from api.http.principals import get_principal
-from api.plugins.authorization.core.bodies import UPLOADS, may_show_response, prepare_request_body
+from api.plugins.authorization.core.bodies import (
+    UPLOADS,
+    has_ports,
+    may_show_response,
+    prepare_request_body,
+)
 from api.plugins.authorization.core.messages import (
     AuthorizationRequest,
     AuthorizationResponse,
@@ -90,7 +95,7 @@ class PluginChain:
         body = b""
         if operation is None or operation.name not in UPLOADS:
             # This refuses forms too: plugins would not see the parameters in them.
-            body = await read_json(Request(scope, receive))
+            body = await read_json(Request(scope, receive), has_ports=has_ports(operation))
             receive = replay_body(body, receive)
         request = await self._describe_request(scope, operation, body)
         await self._ask(scope, _REQUEST_METHOD, request)

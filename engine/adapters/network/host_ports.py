@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import errno
+import resource
 import socket
 from contextlib import suppress
 
+from api.errors import Internal
 from engine.adapters.network.port_forwarder import PortForwarder
 from engine.adapters.network.sysctl import read_sysctl
 from engine.core.networks.bindings import HostAddressUnavailable, PortInUse
@@ -19,6 +21,18 @@ _SOCKET_TYPES = {
     "sctp": (socket.SOCK_STREAM, socket.IPPROTO_SCTP),
 }
 _DEFAULT_EPHEMERAL_RANGE = 32768, 60999
+_MAX_DESCRIPTOR_SHARE = 0.9
+
+
+class TooManyPorts(Internal):
+    """More sockets would leave the daemon too few file descriptors for its other work."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            f"too many published ports for the daemon's limit of {_get_file_limit()} open files: "
+            "each needs one for IPv4 and one for IPv6. Raise the limit (LimitNOFILE), publish on "
+            "one address (-p 0.0.0.0:PORTS:PORTS), or use --network host"
+        )
 
 
 class BoundPorts:
@@ -33,7 +47,7 @@ class BoundPorts:
         self._closing: dict[int, tuple[str, int]] = {}
 
     def reserve(self, protocol: str, host_ip: str, port: int) -> None:
-        """Reserve a port. Errors: PortInUse, HostAddressUnavailable."""
+        """Reserve a port. Errors: PortInUse, HostAddressUnavailable, TooManyPorts."""
         key = protocol, host_ip, port
         if key in self._sockets:
             raise PortInUse(protocol, host_ip, port)
@@ -101,8 +115,17 @@ class BoundPorts:
         except OSError as error:
             if error.errno == errno.EAFNOSUPPORT and family == socket.AF_INET6:
                 raise HostAddressUnavailable(protocol, host_ip, port) from error
+            if error.errno in {errno.EMFILE, errno.ENFILE}:
+                raise TooManyPorts from error
             return None
+        if sock.fileno() > _get_file_limit() * _MAX_DESCRIPTOR_SHARE:  # it is the lowest free one
+            sock.close()
+            raise TooManyPorts
         return bind_socket(sock, protocol, host_ip, port, may_reuse_address=may_reuse_address)
+
+
+def _get_file_limit() -> int:
+    return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
 def bind_socket(

@@ -11,7 +11,7 @@ from api.access.operation import Operation, Reach
 from api.errors import InvalidArgument
 from api.go_json import build_normalizer
 from api.json_errors import describe_json_error
-from api.json_keys import check_value_count
+from api.json_keys import check_value_count, strip_ports
 from api.types.configs import ConfigSpec
 from api.types.containers import ContainerConfig, ContainerCreateRequest
 from api.types.contents import ContentVersion
@@ -79,7 +79,7 @@ def prepare_request_body(operation: Operation | None, raw: bytes) -> bytes:
         return b""
     if (body_type := BODY_TYPES.get(operation.name)) is None:
         return raw
-    check_value_count(raw)
+    check_value_count(strip_ports(raw) if has_ports(operation) else raw)
     try:
         document = _get_normalizer(body_type)(msgspec.json.decode(raw))
         for path in _CREDENTIAL_FIELDS.get(body_type, ()):
@@ -89,6 +89,11 @@ def prepare_request_body(operation: Operation | None, raw: bytes) -> bytes:
         raise InvalidArgument("invalid JSON: exceeded max depth") from error
     except (msgspec.MsgspecError, ValueError) as error:
         raise InvalidArgument(describe_json_error(raw, str(error))) from error
+
+
+def has_ports(operation: Operation | None) -> bool:
+    """Return whether an operation's body is a container's configuration, with its ports."""
+    return operation is not None and operation.name in {"ContainerCreate", "ImageCommit"}
 
 
 def may_show_response(operation: Operation | None) -> bool:

@@ -50,3 +50,23 @@ def test_null_in_any_field_of_a_container_is_accepted(field: str) -> None:
     decode = build_json_decoder(ContainerCreateRequest)
 
     assert isinstance(decode(json.dumps({field: None}).encode()), ContainerCreateRequest)
+
+
+@pytest.mark.parametrize("separators", [(",", ":"), (", ", ": ")])
+def test_ports_do_not_count_for_the_limit_of_values(separators: tuple[str, str]) -> None:
+    ports = range(10_000, 30_000)
+    request = {
+        "ExposedPorts": {f"{port}/udp": {} for port in ports},
+        "HostConfig": {
+            "PortBindings": {
+                f"{port}/udp": [{"HostIp": "", "HostPort": f"{port}"}] for port in ports
+            }
+        },
+    }
+    decode = build_json_decoder(ContainerCreateRequest, has_ports=True)
+
+    decoded = decode(json.dumps(request, separators=separators).encode())
+
+    assert len(decoded.HostConfig.PortBindings) == len(ports)
+    with pytest.raises(InvalidArgument, match="too many values"):
+        decode(json.dumps({**request, "Env": ["A"] * 30_000}, separators=separators).encode())
