@@ -100,7 +100,11 @@ class BridgeService:
             files = await self._solver.fetch(build, parse_remote_source(request.Definition))
             return wire.SolveResponse(result=files)
         result = await self._solver.solve(
-            build, request.Frontend, request.FrontendOpt, request.FrontendInputs
+            build,
+            request.Frontend,
+            request.FrontendOpt,
+            request.FrontendInputs,
+            request.CacheImports,
         )
         return wire.SolveResponse(result=result)
 

@@ -11,8 +11,10 @@ import hashlib
 import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from urllib.parse import urlencode
 
 from google.protobuf.message import DecodeError
+from google.protobuf.unknown_fields import UnknownFieldSet
 
 from api.errors import InvalidArgument, Unsupported
 from engine.builder.plan.git_url import is_http_url
@@ -21,6 +23,18 @@ from protos.buildkit.operations_pb2 import Definition, FileActionCopy, Op, Sourc
 _SCRATCH = -1  # LLB's input index for an empty file system
 _MAX_DEPTH = 4
 _GIT_SCHEME = "git://"
+_HTTP_ATTRIBUTES = frozenset({"http.filename", "http.checksum"})
+_GIT_ATTRIBUTES = frozenset(
+    {"git.fullurl", "git.keepgitdir", "git.checksum", "git.skipsubmodules", "git.knownsshhosts"}
+)
+# Clients name the secrets and the SSH agent that a fetch uses anyway.
+_DEFAULT_ATTRIBUTES = {
+    "git.authtokensecret": "GIT_AUTH_TOKEN",
+    "git.authheadersecret": "GIT_AUTH_HEADER",
+    "git.mountsshsock": "default",
+}
+# Options of a copy that would change its result, by their numbers in BuildKit's `FileActionCopy`.
+_COPY_OPTIONS = {3: "owner", 12: "include_patterns", 13: "exclude_patterns", 15: "modeStr"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,9 +69,14 @@ def parse_remote_source(definition: Definition) -> RemoteSource:
 def resolve_remote_inputs(
     attributes: Mapping[str, str], inputs: Mapping[str, RemoteSource]
 ) -> Mapping[str, str]:
-    """Return the frontend attributes, with remote inputs replaced by their URLs."""
+    """Return the frontend attributes, with remote inputs replaced by their URLs.
+
+    Errors:  Unsupported.
+    """
     if not inputs:
         return attributes
+    for remote_source in inputs.values():
+        _check_no_checksum(remote_source)
     urls = {f"input:{key}": remote_source.address for key, remote_source in inputs.items()}
     resolved = {name: urls.get(value, value) for name, value in attributes.items()}
     if context := inputs.get("context"):
@@ -80,21 +99,49 @@ def _parse_op(ops: Mapping[str, Op], digest: str, depth: int = 0) -> RemoteSourc
 
 def _parse_source_op(source: SourceOp) -> RemoteSource:
     if is_http_url(source.identifier):
+        _check_attributes(source, _HTTP_ATTRIBUTES)
         name = source.attrs.get("http.filename", "") or posixpath.basename(source.identifier)
         return RemoteSource(source.identifier, name, source.attrs.get("http.checksum", ""))
     if source.identifier.startswith(_GIT_SCHEME):
+        _check_attributes(source, _GIT_ATTRIBUTES)
         short_url, _, fragment = source.identifier.partition("#")
         remote = source.attrs.get("git.fullurl", "") or short_url
-        query = "?keep-git-dir=true" if source.attrs.get("git.keepgitdir") == "true" else ""
+        query = _format_git_query(source.attrs)
         return RemoteSource(f"{remote}{query}{f'#{fragment}' if fragment else ''}")
     raise _unsupported_error()
+
+
+def _format_git_query(attributes: Mapping[str, str]) -> str:
+    options = {
+        "keep-git-dir": "true" if attributes.get("git.keepgitdir") == "true" else "",
+        "submodules": "false" if attributes.get("git.skipsubmodules") == "true" else "",
+        "checksum": attributes.get("git.checksum", ""),
+    }
+    query = urlencode({name: value for name, value in options.items() if value})
+    return query and f"?{query}"
+
+
+def _check_attributes(source: SourceOp, supported: frozenset[str]) -> None:
+    """Reject attributes that would be dropped: they pin, verify or authenticate the source."""
+    for name, value in sorted(source.attrs.items()):
+        if value and name not in supported and value != _DEFAULT_ATTRIBUTES.get(name):
+            raise Unsupported(f"the attribute {name[:100]} of an LLB source is not supported")
+
+
+def _check_no_checksum(remote_source: RemoteSource) -> None:
+    if remote_source.checksum:
+        raise Unsupported("http.checksum is not supported for a context: use ADD --checksum")
 
 
 def _apply_copy(remote_source: RemoteSource, copy: FileActionCopy) -> RemoteSource:
     """Return the source that results from copying part of `remote_source` into scratch."""
     if copy.dest.strip("/."):
         raise _unsupported_error()
+    for field in UnknownFieldSet(copy):
+        if name := _COPY_OPTIONS.get(field.field_number):
+            raise Unsupported(f"the option {name} of an LLB copy is not supported")
     if remote_source.name:
+        _check_no_checksum(remote_source)
         if copy.attemptUnpackDockerCompatibility and copy.src.strip("/") == remote_source.name:
             return replace(remote_source, name="")
         raise _unsupported_error()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 
@@ -30,7 +30,7 @@ from engine.builder.requests import BuildResult, CacheEntry, Export
 from engine.builder.sources.fetch import SourceFetcher
 from engine.builder.subrequests import run_subrequest
 from engine.core.images.platform import format_platform
-from protos.buildkit.control_pb2 import CacheOptions, SolveRequest
+from protos.buildkit.control_pb2 import CacheOptions, CacheOptionsEntry, SolveRequest
 from protos.buildkit.gateway_pb2 import RefMap, Result
 from protos.buildkit.operations_pb2 import Definition
 
@@ -51,6 +51,7 @@ class BuildKitSolver:
         frontend: str,
         attributes: Mapping[str, str],
         inputs: Mapping[str, Definition],
+        cache_imports: Iterable[CacheOptionsEntry] = (),
     ) -> Result:
         """Build a Dockerfile, and return references to the result.
 
@@ -80,7 +81,7 @@ class BuildKitSolver:
             frontend_request.request,
             inputs=images,
             cache_from=_merge_cache_imports(
-                build.request.Cache, frontend_request.request.cache_from
+                build.request.Cache, cache_imports, frontend_request.request.cache_from
             ),
             cache_to=_parse_cache_exports(build.request.Cache),
         )
@@ -212,11 +213,20 @@ def _parse_cache_exports(cache: CacheOptions) -> tuple[CacheEntry, ...]:
 
 
 def _merge_cache_imports(
-    cache: CacheOptions, frontend_imports: Sequence[CacheEntry]
+    cache: CacheOptions,
+    call_imports: Iterable[CacheOptionsEntry],
+    frontend_imports: Sequence[CacheEntry],
 ) -> tuple[CacheEntry, ...]:
     """Return the frontend's cache imports, then the request's, without duplicates."""
-    entries = [CacheEntry(kind=entry.Type, attributes=dict(entry.Attrs)) for entry in cache.Imports]
+    entries = [
+        CacheEntry(kind=entry.Type, attributes=dict(entry.Attrs))
+        for entry in (*cache.Imports, *call_imports)
+    ]
     entries += [
         CacheEntry(kind="registry", attributes={"ref": ref}) for ref in cache.ImportRefsDeprecated
     ]
-    return (*frontend_imports, *(entry for entry in entries if entry not in frontend_imports))
+    merged = list(frontend_imports)
+    for entry in entries:
+        if entry not in merged:
+            merged.append(entry)
+    return tuple(merged)

@@ -13,7 +13,8 @@ from engine.builder.buildkit.llb_sources import (
     parse_remote_source,
     resolve_remote_inputs,
 )
-from protos.buildkit.operations_pb2 import Definition, Input, Op
+from engine.builder.plan.git_url import GitUrl, parse_git_url
+from protos.buildkit.operations_pb2 import Definition, FileActionCopy, Input, Op
 
 HTTP = {"identifier": "https://host/a.tar", "attrs": {"http.filename": "context"}}
 GIT = {"identifier": "git://host/r#main", "attrs": {"git.fullurl": "https://host/r.git"}}
@@ -83,3 +84,62 @@ def test_remote_inputs_become_context_urls() -> None:
     )
 
     assert {**attributes, "context": files.address, "context:other": files.address} == resolved
+
+
+def test_attributes_of_a_git_source_reach_the_fetch() -> None:
+    attributes = {
+        "git.fullurl": "https://host/r.git",
+        "git.checksum": "0123abcd",
+        "git.keepgitdir": "true",
+        "git.skipsubmodules": "true",
+        "git.authtokensecret": "GIT_AUTH_TOKEN",
+    }
+
+    source = parse_remote_source(graph({"source": {**GIT, "attrs": attributes}}, copy("/sub")))
+
+    assert parse_git_url(source.address) == GitUrl(
+        remote="https://host/r.git",
+        ref="main",
+        subdir="sub",
+        checksum="0123abcd",
+        keep_git_dir=True,
+        fetch_submodules=False,
+    )
+
+
+@pytest.mark.parametrize(
+    ("source", "name"),
+    [
+        (GIT, "git.authtokensecret"),
+        (GIT, "git.mountsshsock"),
+        (GIT, "git.sig.pubkey"),
+        (GIT, "http.checksum"),
+        (HTTP, "http.perm"),
+        (HTTP, "http.authheadersecret"),
+        (HTTP, "http.header.accept"),
+    ],
+)
+def test_attribute_without_effect_is_refused_by_name(source: dict[str, Any], name: str) -> None:
+    with pytest.raises(Unsupported, match=name):
+        parse_remote_source(graph({"source": {**source, "attrs": {name: "other"}}}))
+
+
+def test_checksum_of_a_downloaded_context_is_not_dropped() -> None:
+    pinned = {
+        "source": {**HTTP, "attrs": {"http.filename": "context", "http.checksum": "sha256:0"}}
+    }
+    unpack = copy("/context", attemptUnpackDockerCompatibility=True)
+
+    with pytest.raises(Unsupported, match=r"http\.checksum"):
+        parse_remote_source(graph(pinned, unpack))
+    with pytest.raises(Unsupported, match=r"http\.checksum"):
+        resolve_remote_inputs({}, {"context": parse_remote_source(graph(pinned))})
+
+
+def test_patterns_of_a_copy_are_not_dropped() -> None:
+    excluding = FileActionCopy.FromString(b"\x0a\x01/\x12\x01/\x6a\x03key")  # field 13
+
+    with pytest.raises(Unsupported, match="exclude_patterns"):
+        parse_remote_source(
+            graph({"source": GIT}, {"file": {"actions": [{"input": -1, "copy": excluding}]}})
+        )
