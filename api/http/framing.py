@@ -51,7 +51,8 @@ _HEAD_TOO_LARGE = "431 Request Header Fields Too Large"
 HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\n"
 _GRPC_UPGRADE_REQUEST = b"POST /grpc HTTP/1.1\r\nConnection: Upgrade\r\n\r\n"
 _UPGRADE_HEADER = re.compile(rb"\r\nupgrade:[ \t]*([^\r\n]*)", re.IGNORECASE)
-_CONNECTION_UPGRADE = re.compile(rb"\r\nconnection:[^\r\n]*\bupgrade\b", re.IGNORECASE)
+# Either header suffices: Docker looks only at `Upgrade`, and hand-written clients rely on that.
+_UPGRADE_REQUEST = re.compile(rb"\r\n(?:upgrade:|connection:[^\r\n]*\bupgrade\b)", re.IGNORECASE)
 
 
 class RequestPhase(Enum):
@@ -280,7 +281,7 @@ class FramingProtocol(HttpToolsProtocol):
         if raw == HTTP2_PREFACE and self.cycle is None:  # type: ignore[comparison-overlap]  # uvicorn begins with None
             raw, self._has_http2_preface = _GRPC_UPGRADE_REQUEST, True
         may_upgrade = b"upgrade" in raw.lower()
-        self.wants_upgrade = may_upgrade and _CONNECTION_UPGRADE.search(raw) is not None
+        self.wants_upgrade = may_upgrade and _UPGRADE_REQUEST.search(raw) is not None
         self._head = None
         self._feed(_UPGRADE_HEADER.sub(b"", raw) if may_upgrade else raw)
         self._start_body(None if may_upgrade else raw)

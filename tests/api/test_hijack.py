@@ -142,3 +142,12 @@ async def test_unknown_upgrade_is_served_as_plain_http(client: Client) -> None:
 
     assert b"[1,56]" in await reader.read()
     writer.close()
+
+
+async def test_upgrade_header_suffices_without_connection_header(client: Client) -> None:
+    reader, writer = await client.open()
+
+    writer.write(_post(b"/echo", b"Upgrade: tcp\r\n\r\n"))
+
+    assert (await reader.readline()).startswith(b"HTTP/1.1 101 ")
+    writer.close()
