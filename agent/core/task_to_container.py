@@ -183,9 +183,9 @@ def _check_mount(mount: Mount, task: AssignedTask) -> Mount:
 
 
 def _to_extra_hosts(lines: list[str]) -> list[str]:
-    """Convert lines in the form of hosts(5) to `name:address`, with the first name only."""
+    """Convert lines in the form of hosts(5) to `name:address`, for each of their names."""
     rows = (line.split() for line in lines)
-    return [f"{names[0]}:{address}" for address, *names in filter(None, rows) if names]
+    return [f"{name}:{address}" for address, *names in filter(None, rows) for name in names]
 
 
 def _build_resource_limits(task: AssignedTask) -> dict[str, int | None]:

@@ -190,8 +190,7 @@ def _find_devices(path: str) -> list[Device]:
     except OSError as error:
         reason = (error.strerror or "").lower()
         raise InvalidArgument(f'{_DEVICE_ERROR} "{path}": {reason}') from error
-    if stat.S_ISDIR(info.st_mode):
-        devices = _walk_devices(resolved)
+    if stat.S_ISDIR(info.st_mode) and (devices := _walk_devices(resolved)):
         return [_with_path(device, path + device.path.removeprefix(resolved)) for device in devices]
     node = _to_device(path, info)
     if node is None:

@@ -15,6 +15,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.pause import pause
 from engine.containers.record import ContainerRecord
+from engine.containers.rootfs_view import ensure_working_directory
 from engine.containers.unpause import unpause
 from engine.core.containers.container_state import Status
 from engine.core.containers.merge import merge
@@ -60,6 +61,7 @@ async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
         author=request.author,
         comment=request.comment,
     )
+    await ensure_working_directory(env, record)
     async with _pause_during_commit(env, record, should_pause=request.pause):
         paths = layer_paths(env, record)
         image = await commit_image(

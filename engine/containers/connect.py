@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import structlog
 from msgspec.structs import replace
 
 from api.errors import Conflict, InvalidArgument
 from api.types.networks import EndpointSettings, NetworkConnectRequest
+from engine.containers.endpoints import list_endpoint_warnings
 from engine.containers.env import ContainersEnv
 from engine.containers.network_changes import roll_back_connect, save_network_change
 from engine.containers.record import ContainerRecord
@@ -13,9 +15,11 @@ from engine.core.containers.container_state import Status
 from engine.core.containers.create_checks import joined_container
 from engine.networks.connect import connect as plug
 from engine.networks.connect import ensure_network_known
-from engine.networks.endpoint import check_endpoint_settings
+from engine.networks.endpoint import check_endpoint_settings, check_link_local_addresses
 from engine.networks.host_and_none import NoneNetworkConflict
 from process.tasks import run_to_completion
+
+log = structlog.get_logger(__name__)
 
 
 class SharedNetworkNamespace(InvalidArgument):
@@ -52,9 +56,12 @@ async def connect(env: ContainersEnv, ref: str, request: NetworkConnectRequest) 
         record = env.store.get(container.id)
         check_networks_can_change(record)
         check_endpoint_settings(env.networks, network, settings)
+        check_link_local_addresses(settings)
         if set(record.requested_endpoints) == {"none"}:
             raise NoneNetworkConflict
         name = env.networks.store.reference(network)
+        for warning in list_endpoint_warnings(env, {name: settings}):  # the response has no body
+            log.warning("network.option_ignored", container_id=record.id, reason=warning)
         requested = {**record.requested_endpoints, name: settings}
         updated = replace(record, requested_endpoints=requested)
         if not record.state.has_process:

@@ -11,7 +11,9 @@ from api.types.containers import ContainerConfig, HostConfig
 from api.types.networks import EndpointSettings, NetworkingConfig
 from engine.containers.env import ContainersEnv
 from engine.core.containers.create_checks import joined_container
-from engine.networks.endpoint import check_endpoint_settings
+from engine.core.containers.ignored_options import list_ignored_endpoint_options
+from engine.networks.dns_names import DEFAULT_BRIDGE
+from engine.networks.endpoint import check_endpoint_settings, check_link_local_addresses
 from engine.networks.record import LOCAL
 
 
@@ -44,8 +46,23 @@ def resolve_endpoints(
     name, first = next(iter(endpoints.items()))
     endpoints[name] = replace(first, MacAddress=first.MacAddress or config.MacAddress or "")
     for name, settings in endpoints.items():
+        check_link_local_addresses(settings)
         _check_endpoint(env, name, settings)
     return endpoints
+
+
+def list_endpoint_warnings(
+    env: ContainersEnv, endpoints: Mapping[str, EndpointSettings]
+) -> list[str]:
+    """Return a warning for each setting that the driver of its network ignores."""
+    warnings = []
+    for name, settings in endpoints.items():
+        network = env.networks.store.find(name)
+        if network is not None and not network.is_remote and name not in {"host", "none"}:
+            warnings += list_ignored_endpoint_options(
+                name, network.driver, settings, is_default_bridge=name == DEFAULT_BRIDGE
+            )
+    return warnings
 
 
 def requests_only_none(networking: NetworkingConfig | None) -> bool:

@@ -87,13 +87,18 @@ def _get_hostname_addresses(
     return [*filter(None, addresses)] or [*filter(None, ingress_addresses)]
 
 
+def find_network_owner(env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:
+    """Follow a chain of `container:X` modes to its end. Errors: NoSuchContainer."""
+    seen = set()
+    while (ref := joined_container(record.host_config.NetworkMode)) and record.id not in seen:
+        seen.add(record.id)
+        record = env.store.resolve(ref)
+    return record
+
+
 def etc_paths(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
     """Map each file's path in the container to its path on the host."""
-    ref = joined_container(record.host_config.NetworkMode)
-    owner = env.store.resolve(ref) if ref is not None else record
-    if owner.id != record.id and joined_container(owner.host_config.NetworkMode) is not None:
-        return etc_paths(env, owner)
-    directory = env.files.directory(owner.id)
+    directory = env.files.directory(find_network_owner(env, record).id)
     return {f"/etc/{name}": str(directory / name) for name in (RESOLV_CONF, HOSTNAME, HOSTS)}
 
 

@@ -50,12 +50,12 @@ async def exec_start(
 
     A session writes a start failure to the client's stream, as clients expect. Inspect then
     reports the exit code 126 (not executable) or 127 (not found).
-    Errors:  NoSuchExec, NotRunning, Conflict (paused, already started);
+    Errors:  NoSuchExec, Conflict (paused, already started);
              with `Detach` also RuntimeFailed.
     """
     instance = get_instance(env, exec_id)
     record = env.store.find(instance.container_id)
-    if record is None:
+    if record is None or not record.state.is_running:  # Docker drops execs at the container's exit
         raise NoSuchExec(exec_id)
     console_size = _parse_console_size(request.ConsoleSize or instance.request.ConsoleSize)
     check_can_exec(record)

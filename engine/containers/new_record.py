@@ -13,7 +13,11 @@ from api.ids import new_id, short_id
 from api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig, LogConfig
 from engine.containers.api_socket import redirect_docker_socket
 from engine.containers.cgroups import default_cgroupns_mode
-from engine.containers.endpoints import requests_only_none, resolve_endpoints
+from engine.containers.endpoints import (
+    list_endpoint_warnings,
+    requests_only_none,
+    resolve_endpoints,
+)
 from engine.containers.env import ContainersEnv
 from engine.containers.host_checks import check_host_config
 from engine.containers.links import check_links
@@ -22,6 +26,7 @@ from engine.containers.log_source import render_tag
 from engine.containers.record import ContainerRecord
 from engine.core.containers import create_checks
 from engine.core.containers.container_state import LifecycleState
+from engine.core.containers.ignored_options import list_ignored_options
 from engine.core.containers.merge import command_line, merge
 from engine.core.runtime.bind_defaults import (
     check_data_root_propagation,
@@ -73,8 +78,11 @@ async def build_record(
     host_config = _resolve_namespace_modes(env, host_config)
     check_links(env, host_config)
     endpoints = resolve_endpoints(env, requested_config, host_config, request.NetworkingConfig)
+    warnings += list_ignored_options(request, host_config, env.settings.current.default_shm_size)
+    warnings += list_endpoint_warnings(env, endpoints)
     has_own_network = host_config.NetworkMode != "host"
-    if host_config.PortBindings and has_own_network and not may_publish(env.networks, endpoints):
+    publishes = host_config.PortBindings or (host_config.PublishAllPorts and endpoints)
+    if publishes and has_own_network and not may_publish(env.networks, endpoints):
         warnings.append("Published ports are discarded: no network of the container publishes any")
     path, args = command_line(config)
     log_path = env.files.directory(container_id) / f"{container_id}.log"
@@ -195,9 +203,19 @@ def _resolve_namespace_modes(env: ContainersEnv, host_config: HostConfig) -> Hos
         ref = create_checks.joined_container(mode)
         return mode if ref is None else f"container:{_resolve_container(env, ref).id}"
 
+    def resolve_network_mode(mode: str) -> str:
+        try:
+            return resolve_mode(mode)
+        except InvalidArgument as error:
+            # As in Docker, each start looks for a container that does not exist yet. Not under a
+            # policy, where a user of another scope could take the name.
+            if env.scopes.get_policy() or not isinstance(error.__cause__, NoSuchContainer):
+                raise
+            return mode
+
     return replace(
         host_config,
-        NetworkMode=resolve_mode(host_config.NetworkMode),
+        NetworkMode=resolve_network_mode(host_config.NetworkMode),
         PidMode=resolve_mode(host_config.PidMode),
         IpcMode=resolve_mode(host_config.IpcMode),
     )

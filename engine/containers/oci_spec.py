@@ -14,7 +14,7 @@ from api.errors import Conflict, InvalidArgument
 from api.types.containers import HostConfig
 from engine.containers.cgroups import resolve_cgroups_path
 from engine.containers.env import ContainersEnv
-from engine.containers.etc_files import etc_paths
+from engine.containers.etc_files import etc_paths, find_network_owner
 from engine.containers.links import with_link_environment
 from engine.containers.mounts import get_mount_label, pin_init, resolve_sources
 from engine.containers.record import ContainerRecord
@@ -50,11 +50,21 @@ async def prepare_rootfs(env: ContainersEnv, record: ContainerRecord, root: Path
 
     Errors:  InvalidArgument (no such user, no such directory).
     """
+    await add_initial_files(env, record, root)
+    user = await lookup_user(env, root, record.config.User, record.host_config.GroupAdd)
+    return MountedRootfs(root, user)
+
+
+async def add_initial_files(env: ContainersEnv, record: ContainerRecord, root: Path) -> None:
+    """Create the files that Docker adds to an image at `create`. Errors: InvalidArgument.
+
+    Skep adds them when the rootfs is first used, which saves `create` a mount.
+    """
+    if not record.state.started_ns:
+        await env.rootfs.add_standard_files(root)
     cwd = check_cwd(record.config.WorkingDir or "/")
     if cwd != "/":
         await env.rootfs.make_directory(root, cwd)
-    user = await lookup_user(env, root, record.config.User, record.host_config.GroupAdd)
-    return MountedRootfs(root, user)
 
 
 async def with_apparmor_profile(env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:
@@ -138,10 +148,7 @@ async def gather_spec_input(
 
 
 def _resolve_hostname(env: ContainersEnv, record: ContainerRecord) -> str:
-    ref = joined_container(record.host_config.NetworkMode)
-    if record.config.Hostname or ref is None:
-        return record.config.Hostname
-    return env.store.resolve(ref).config.Hostname
+    return record.config.Hostname or find_network_owner(env, record).config.Hostname
 
 
 def _resolve_namespaces(

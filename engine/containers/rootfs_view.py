@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import TypeVar
 
-from api.errors import Conflict
+from api.errors import Conflict, NoSuchContainer, SkepError
 from engine.containers.env import ContainersEnv
+from engine.containers.etc_files import etc_paths
 from engine.containers.mounts import (
     get_mount_label,
     prepare_mounts,
     release_mounts,
     resolve_sources,
 )
+from engine.containers.oci_spec import add_initial_files
 from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import get_export_id_maps, get_id_maps
 from engine.core.containers.container_state import Status
@@ -67,6 +69,13 @@ async def rootfs_view(
             await run_to_completion(_unmount_stopped(env, record, mounts=mounts))
 
 
+async def ensure_working_directory(env: ContainersEnv, record: ContainerRecord) -> None:
+    """Add the working directory to the writable layer of a container that has never run."""
+    if record.state.status is Status.CREATED and record.config.WorkingDir:
+        async with rootfs_view(env, record, mounts=False):
+            pass
+
+
 def _running_view(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> RootfsView:
     root = env.images.snapshotter.root(record.id)
     if not mounts:
@@ -84,6 +93,9 @@ async def _mount_stopped(
     env: ContainersEnv, record: ContainerRecord, *, mounts: bool
 ) -> RootfsView:
     root = await env.images.snapshotter.mount(record.id, get_mount_label(env, record))
+    if not record.state.started_ns:
+        with suppress(SkepError):  # the start reports it; the other files stay accessible
+            await add_initial_files(env, record, root)
     if not mounts:
         return StoppedRootfs(root, ids=get_export_id_maps(env))
     await prepare_mounts(env, record, root)
@@ -94,8 +106,26 @@ async def _mount_stopped(
         for mount in record.mounts
         if mount.destination in sources and not mount.hidden
     ]
+    binds += await _list_etc_binds(env, record)
     read_only = record.host_config.ReadonlyRootfs
     return StoppedRootfs(root, binds, read_only=read_only, ids=get_id_maps(env, record))
+
+
+async def _list_etc_binds(env: ContainersEnv, record: ContainerRecord) -> list[BindMount]:
+    """Return /etc/hosts and the other generated files, as the container's last run had them."""
+    if not record.state.started_ns:
+        return []
+    try:
+        paths = etc_paths(env, record)
+    except NoSuchContainer:  # they were removed with the container whose network it shared
+        return []
+    missing = await env.files.find_missing_paths(list(paths.values()))
+    mounted = {mount.destination for mount in record.mounts}
+    return [
+        BindMount(source, destination, record.host_config.ReadonlyRootfs)
+        for destination, source in paths.items()
+        if source not in missing and destination not in mounted
+    ]
 
 
 async def _unmount_stopped(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> None:

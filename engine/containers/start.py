@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import nullcontext
 
-from api.errors import SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.launch import launch
 from engine.containers.log_delivery import prepare_delivery
@@ -34,7 +32,7 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
         try:
             async with prepare_delivery(env, record) if needs_log_server else nullcontext():
                 await launch(env, record, supervise)
-        except (SkepError, asyncio.CancelledError):
+        except BaseException:  # whatever the error, `docker run --rm` waits for the removal
             # A container whose process runs is removed after its exit.
             if record.host_config.AutoRemove and live.monitored is None:
                 await run_to_completion(auto_remove(env, env.store.get(record.id)))

@@ -15,7 +15,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
 from engine.core.containers import restart
 from engine.core.containers.container_state import Status
-from engine.core.containers.update import apply_update
+from engine.core.containers.update import apply_update, list_ignored_changes
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.block_limits import with_removed_limits
 from engine.core.runtime.oci_limits import build_resources, check_limits
@@ -50,7 +50,7 @@ async def update(env: ContainersEnv, ref: str, request: ContainerUpdateRequest) 
         record = replace(record, host_config=host_config)
         await env.store.put(record)
     publish_event(env, record, "update")
-    return warnings
+    return [*warnings, *list_ignored_changes(host_config, request)]
 
 
 def _updated_host_config(record: ContainerRecord, request: ContainerUpdateRequest) -> HostConfig:

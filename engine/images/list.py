@@ -17,8 +17,8 @@ from engine.core.images.image_filters import (
     matches_labels,
     matches_reference,
     parse_dangling_filter,
-    parse_until_filter,
 )
+from engine.core.timestamps import parse_until
 from engine.images.env import ImagesEnv
 from engine.images.inspect import DESCRIPTOR_SINCE, find_parent_id
 from engine.images.manifests import summarize_manifests
@@ -53,7 +53,8 @@ def list_images(
     dangling = parse_dangling_filter(filters)
     before = min(_resolve_creation_times(env, filters, "before"), default=None)
     since = max(_resolve_creation_times(env, filters, "since"), default=None)
-    until_ns = parse_until_filter(filters, env.clock.now_ns())
+    now_ns = env.clock.now_ns()
+    until_ns = min((parse_until(text, now_ns) for text in filters.get("until", ())), default=None)
     container_counts = Counter(ref.image_id for ref in env.container_image_refs())
     shared_sizes = _compute_shared_layer_sizes(env) if shared_size else None
     catalog = env.store.catalog

@@ -129,6 +129,13 @@ async def _remove_platforms(
     for use in env.container_image_refs():
         if not force and use.image_id in image_ids:
             raise Conflict(f"{conflict} - container {short_id(use.container_id)} is using it")
+    manifests = {
+        entry.listed.digest
+        for name in indexes
+        if (index := env.store.indexes.get(name))
+        for entry in index.entries
+        if entry.image in image_ids
+    }
     await env.store.replace_indexes(indexes)
     orphans = [
         image_id
@@ -136,7 +143,8 @@ async def _remove_platforms(
         if not env.store.indexes.find_index_references(image_id)
         and not env.store.catalog.has_own_name(image_id, indexes)
     ]
-    return await _delete_orphans(env, orphans)
+    deleted = [ImageDeleteItem(Deleted=digest) for digest in sorted(manifests)]
+    return deleted + await _delete_orphans(env, orphans)
 
 
 def _without_images(env: ImagesEnv, index: IndexRecord, image_ids: Collection[str]) -> IndexRecord:

@@ -67,6 +67,8 @@ async def create(
     env.events.publish("network", "create", record.id, attributes, owner=record.stack)
     has_own_options = request.ConfigOnly or record.is_remote
     unknown_options = [] if has_own_options else find_unknown_options(record.driver, record.options)
+    if request.IPAM and not get_ipam_driver(request):  # the default IPAM driver has no options
+        unknown_options = [*unknown_options, *(request.IPAM.Options or ())]
     warning = f"options without effect: {', '.join(unknown_options)}" if unknown_options else ""
     return NetworkCreateResponse(Id=record.id, Warning=warning)
 

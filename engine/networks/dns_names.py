@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from api.ids import short_id
+from engine.core.containers.links import parse_link
 from engine.core.networks.dns import DnsEntry, DnsView
 from engine.networks.default_gateway import sort_by_priority
 from engine.networks.record import NetworkRecord, SandboxRecord
@@ -47,11 +48,11 @@ def build_dns_view(record: SandboxRecord, networks: Mapping[str, NetworkRecord])
         and not endpoint.is_hidden
         and not networks[endpoint.network_id].is_ingress
     ]
-    links: dict[str, str] = {}
+    links: dict[tuple[str, str], str] = {}
     for _, endpoint in resolvable_endpoints:
         for link in endpoint.settings.Links or []:
-            target, _, alias = link.partition(":")
-            links[(alias or target).lower()] = target.lower()
+            target, alias = parse_link(link.lower())
+            links[endpoint.network_id, alias] = target
     return DnsView(
         networks=tuple(
             (network.id, network.name) for network, _ in sort_by_priority(resolvable_endpoints)

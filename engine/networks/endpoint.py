@@ -17,6 +17,7 @@ from engine.networks.addresses import find_address_in_subnet, release_addresses
 from engine.networks.dns_names import DEFAULT_BRIDGE, build_dns_names
 from engine.networks.driver import EndpointOwner
 from engine.networks.env import NetworksEnv
+from engine.networks.link import to_link_local_cidr
 from engine.networks.record import EndpointRecord, NetworkRecord
 
 
@@ -94,6 +95,13 @@ def check_endpoint_settings(
         ):
             raise AddressOutside(static_ip, ", ".join(str(subnet.network) for subnet in subnets))
     env.drivers.for_network(network).check(network, requested)
+
+
+def check_link_local_addresses(requested: EndpointSettings) -> None:
+    """Reject a new endpoint whose `LinkLocalIPs` are not link-local. Errors: InvalidArgument."""
+    for address in (requested.IPAMConfig or EndpointIPAMConfig()).LinkLocalIPs or ():
+        if not to_link_local_cidr(address):
+            raise InvalidArgument(f"provided link local IP is not link local: {address[:64]}")
 
 
 def release_endpoint(env: NetworksEnv, endpoint: EndpointRecord) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from api.addresses import parse_ip
+from api.types.networks import EndpointIPAMConfig
 from engine.core.runtime.sysctls import endpoint_sysctls
 from engine.networks.default_gateway import DefaultGateways
 from engine.networks.record import EndpointRecord, NetworkRecord
@@ -24,6 +26,9 @@ def build_link_spec(
         gateways.append(
             settings.IPv6Gateway if _has_default_route(default_gateways, 6, endpoint) else ""
         )
+    # Earlier releases stored any text here, so invalid entries are skipped.
+    link_local = (settings.IPAMConfig or EndpointIPAMConfig()).LinkLocalIPs or ()
+    addresses += dict.fromkeys(filter(None, map(to_link_local_cidr, link_local)))
     return LinkSpec(
         host_name=endpoint.link,
         bridge=network.bridge,
@@ -35,6 +40,15 @@ def build_link_spec(
         is_isolated=not network.icc,
         sysctls=endpoint_sysctls(settings.DriverOpts or {}, endpoint.name),
     )
+
+
+def to_link_local_cidr(text: str) -> str:
+    """Return a link-local address with its prefix length; "" for any other text."""
+    try:
+        address = parse_ip(text)
+    except ValueError:
+        return ""
+    return f"{address}/{16 if address.version == 4 else 64}" if address.is_link_local else ""
 
 
 def _has_default_route(

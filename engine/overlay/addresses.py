@@ -70,7 +70,7 @@ async def reserve_addresses(
             grants.add((container_id, grant.network_id))
             state.pending_grants |= grants
             reserved[grant.network_id] = (
-                replace(settings, IPAMConfig=_to_ipam_config(grant))
+                replace(settings, IPAMConfig=_to_ipam_config(grant, settings))
                 if grant.addresses
                 else settings
             )
@@ -154,8 +154,9 @@ def _find_network(env: OverlayEnv, ref: str) -> NetworkRecord | None:
         return None
 
 
-def _to_ipam_config(grant: AssignedAddresses) -> EndpointIPAMConfig:
-    return EndpointIPAMConfig(
+def _to_ipam_config(grant: AssignedAddresses, requested: EndpointSettings) -> EndpointIPAMConfig:
+    return replace(
+        requested.IPAMConfig or EndpointIPAMConfig(),
         IPv4Address=next((address for address in grant.addresses if ":" not in address), UNSET),
         IPv6Address=next((address for address in grant.addresses if ":" in address), UNSET),
     )

@@ -56,4 +56,5 @@ async def push(
         progress.report_step("Pushed" if is_missing else "Already exists", short_id(blob.digest))
     await env.registry.put_manifest(reference, manifest.mediaType or OCI_MANIFEST, document, auth)
     progress.report_message(f"{reference.tag}: digest: {digest} size: {len(document)}")
+    progress.report_aux({"Tag": reference.tag, "Digest": digest, "Size": len(document)})
     publish_event(env, record, "push")

@@ -32,3 +32,6 @@ class Rootfs(Protocol):
 
         Errors:  InvalidArgument if a component of the path is a file.
         """
+
+    async def add_standard_files(self, root: Path) -> None:
+        """Create the files of Docker's init layer, such as /etc/mtab, where the image allows it."""

@@ -74,11 +74,18 @@ def parse_build_request(query: Query, native_platform: OciPlatform) -> BuildRequ
         dockerfile="Dockerfile" if dockerfile in {"", "."} else dockerfile,
         dockerfile_dir=CONTEXT if remote else "dockerfile",
         context=remote,
+        warnings=_list_warnings(query),
         cache_from=tuple(
             CacheEntry(kind="registry", attributes={"ref": reference})
             for reference in _parse_json(query, "cachefrom", list[str]) or ()
         ),
     )
+
+
+def _list_warnings(query: Query) -> tuple[str, ...]:
+    if query.text("version") != "2" and query.text("rm") and not query.boolean("rm"):
+        return ("rm=false has no effect: the steps of a build leave no containers",)
+    return ()
 
 
 def _check_builder_parameters(query: Query) -> None:

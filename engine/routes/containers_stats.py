@@ -52,9 +52,8 @@ async def update_container(
     """Update resource limits and the restart policy. Returns 400, 404, or 409 (being removed)."""
     if guard := get_guard(request):
         guard.check_update(ref, update_request)
-    warnings = await update(
-        env, ref, without_ignored_fields(update_request, get_api_version(request))
-    )
+    update_request, warnings = without_ignored_fields(update_request, get_api_version(request))
+    warnings += await update(env, ref, update_request)
     return JsonResponse(ContainerUpdateResponse(warnings))
 
 

@@ -59,6 +59,7 @@ router = Router()
 _TAR = "application/x-tar"
 _FILTER_PARAMETER_REMOVED_IN = (1, 41)
 _MULTIPLE_PLATFORMS_SINCE = (1, 52)
+_IDENTITY_SINCE = (1, 54)
 
 
 @router.get("/images/json")
@@ -73,6 +74,8 @@ async def get_images(request: Request, env: Images, query: Query) -> Response:
             {**filters, "reference": [*filters.get("reference", ()), query.text("filter")]}
         )
     manifests = query.boolean("manifests")
+    if version >= _IDENTITY_SINCE and query.boolean("identity") and not manifests:
+        raise InvalidArgument("identity requires manifests=1")
     if not (filters or shared_size or manifests):
         return EncodedJsonResponse(get_cached_image_list(env, version))
     images = list_images(

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 
+import structlog
+
 from api.errors import SkepError
 from api.progress import (
     aux_line,
@@ -17,6 +19,8 @@ from api.progress import (
 )
 from engine.builder.dockerfile.errors import StepFailed
 from process.clock import Clock
+
+log = structlog.get_logger(__name__)
 
 _MIN_UPDATE_INTERVAL_NS = 100_000_000
 
@@ -151,6 +155,9 @@ class _ProgressLines:
             except SkepError as error:
                 code = error.exit_code if isinstance(error, StepFailed) else 0
                 return error_line(error.message, code)
+            except Exception as error:  # the client would otherwise see only a cut connection
+                log.exception("request.stream_failed")
+                return error_line(f"internal error: {type(error).__name__}: {error}")
             raise
 
     async def aclose(self) -> None:

@@ -6,9 +6,10 @@ import asyncio
 import errno
 import os
 import posixpath
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from api.errors import Internal, InvalidArgument
+from api.errors import Internal, InvalidArgument, SkepError
 from engine.adapters.openat2 import open_in_root, open_regular_file
 from process.tasks import finish_in_thread
 
@@ -16,6 +17,8 @@ _NOT_FOUND_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.E
 _DIRECTORY_FLAGS = os.O_PATH | os.O_DIRECTORY
 _DIRECTORY_MODE = 0o755
 _MAX_READ_BYTES = 4 << 20
+_STANDARD_DIRECTORIES = ("/dev/pts", "/dev/shm", "/proc", "/sys")  # noqa: S108  (a mount point)
+_STANDARD_FILES = ("/dev/console", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf")
 
 
 class RootfsFiles:
@@ -42,6 +45,24 @@ class RootfsFiles:
         """Create an empty file or directory as mount point, if the path does not exist."""
         await finish_in_thread(_make_mount_point, root, path, self._owner, is_file=is_file)
 
+    async def add_standard_files(self, root: Path) -> None:
+        """Create the files of Docker's init layer, such as /etc/mtab, where the image allows it."""
+        await finish_in_thread(_add_standard_files, root, self._owner)
+
+
+def _add_standard_files(root: Path, owner: tuple[int, int]) -> None:
+    # Errors are ignored: a container can run without these, or else the runtime reports it.
+    for path in (*_STANDARD_DIRECTORIES, *_STANDARD_FILES):
+        with suppress(SkepError, OSError):
+            _make_mount_point(root, path, owner, is_file=path in _STANDARD_FILES, mode=0o755)
+    with suppress(OSError), ExitStack() as descriptors:
+        root_fd = os.open(root, _DIRECTORY_FLAGS | os.O_CLOEXEC)
+        descriptors.callback(os.close, root_fd)
+        etc_fd = open_in_root(root_fd, "/etc", _DIRECTORY_FLAGS)
+        descriptors.callback(os.close, etc_fd)
+        os.symlink("/proc/mounts", "mtab", dir_fd=etc_fd)
+        os.chown("mtab", *owner, dir_fd=etc_fd, follow_symlinks=False)
+
 
 def _read(root: Path, path: str, limit: int) -> bytes:
     root_fd = os.open(root, _DIRECTORY_FLAGS | os.O_CLOEXEC)
@@ -67,7 +88,9 @@ def _make_directory(root: Path, path: str, owner: tuple[int, int]) -> None:
         os.close(root_fd)
 
 
-def _make_mount_point(root: Path, path: str, owner: tuple[int, int], *, is_file: bool) -> None:
+def _make_mount_point(
+    root: Path, path: str, owner: tuple[int, int], *, is_file: bool, mode: int = 0o644
+) -> None:
     if not is_file:
         _make_directory(root, path, owner)
         return
@@ -76,7 +99,7 @@ def _make_mount_point(root: Path, path: str, owner: tuple[int, int], *, is_file:
         parent = _open_or_create_all(root_fd, posixpath.dirname(path), owner)
         try:
             flags = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC
-            fd = os.open(posixpath.basename(path), flags, 0o644, dir_fd=parent)
+            fd = os.open(posixpath.basename(path), flags, mode, dir_fd=parent)
             try:
                 os.fchown(fd, *owner)
             finally:

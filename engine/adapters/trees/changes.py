@@ -107,7 +107,9 @@ class ChangeScanner:
                 os.close(descriptor)
 
     def _is_placeholder(self, path: bytes, info: os.stat_result) -> bool:
-        return path in self._placeholders and info.st_size == 0
+        is_mtab_link = stat.S_ISLNK(info.st_mode) and info.st_size == len("/proc/mounts")
+        is_unchanged = is_mtab_link if path == b"/etc/mtab" else info.st_size == 0
+        return path in self._placeholders and is_unchanged
 
     def _contains_placeholder(self, path: bytes) -> bool:
         """Return whether the engine itself created mount points in a directory."""

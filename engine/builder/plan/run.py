@@ -5,13 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import chain
 
+from api.errors import InvalidArgument
 from engine.builder.dockerfile.heredocs import build_shell_script, find_script_heredoc
 from engine.builder.dockerfile.instructions import CommandSpec, Run
 from engine.builder.plan.bases import resolve_from_source
 from engine.builder.plan.builtin_args import CACHE_MOUNT_NS
 from engine.builder.plan.configure import to_argv
 from engine.builder.plan.mount_flags import MountFlag, parse_mounts
-from engine.builder.plan.options import CONTEXT
+from engine.builder.plan.options import CONTEXT, ContextKind
 from engine.builder.plan.state import StageState
 from engine.builder.plan.steps import InlineFiles, LocalFiles, Mount, RunCommand
 
@@ -32,6 +33,10 @@ def apply_run(state: StageState, instruction: Run) -> StageState:
         command = CommandSpec(shell_text=f"{_SCRIPT_DIR}/{heredoc.name}")
         mounts.append(_create_script_mount(heredoc.name, heredoc.content))
     args = to_argv(state, command)
+    if not args and state.scope.options.context_kind is ContextKind.CLASSIC:
+        args = list(state.config.Cmd or ())  # the classic builder runs the stage's CMD
+    if not args:
+        raise InvalidArgument("RUN needs a command: the list is empty")
     for flag in parse_mounts(instruction.mounts, state.directory, state.expand_word):
         state, mount = _resolve_mount(state, flag)
         mounts.append(mount)

@@ -8,7 +8,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.errors import Conflict, InvalidArgument
-from api.types.containers import HostConfig
+from api.newer_fields import without_newer_fields
+from api.types.containers import HostConfig, Resources
 from api.types.update import ContainerUpdateRequest
 from api.versions import Version
 
@@ -36,19 +37,37 @@ _DEVICE_FIELDS = (
     "BlkioDeviceReadIOps",
     "BlkioDeviceWriteIOps",
 )
-_PIDS_LIMIT_MIN_VERSION = (1, 40)
-_DEVICE_FIELDS_MIN_VERSION = (1, 55)
+_FIXED_FIELDS = tuple(
+    name
+    for name in Resources.__struct_fields__
+    if name not in {*_SCALAR_FIELDS, *_DEVICE_FIELDS, "PidsLimit"}
+)
+_FIELDS_ADDED_IN = {"PidsLimit": (1, 40), **dict.fromkeys(_DEVICE_FIELDS, (1, 55))}
 
 
 def without_ignored_fields(
     request: ContainerUpdateRequest, version: Version
-) -> ContainerUpdateRequest:
-    """Return the request without fields that its API version ignores."""
-    if version < _PIDS_LIMIT_MIN_VERSION:
-        request = replace(request, PidsLimit=None)
-    if version < _DEVICE_FIELDS_MIN_VERSION:
-        request = replace(request, **dict.fromkeys(_DEVICE_FIELDS))
-    return request
+) -> tuple[ContainerUpdateRequest, list[str]]:
+    """Return the request without fields that its API version ignores, and warnings about them."""
+    _, warnings = without_newer_fields(request, version, _FIELDS_ADDED_IN)
+    # Empty values are reset too, because here they remove a limit.
+    newer = [name for name, since in _FIELDS_ADDED_IN.items() if version < since]
+    return replace(request, **dict.fromkeys(newer)), warnings
+
+
+def list_ignored_changes(host_config: HostConfig, request: ContainerUpdateRequest) -> list[str]:
+    """Return a warning for each requested change of a setting that only `create` can choose."""
+    return [
+        f"{name} is ignored: it cannot be changed after the container is created"
+        for name in _FIXED_FIELDS
+        if _is_set(request, name) and getattr(request, name) != getattr(host_config, name)
+    ]
+
+
+def _is_set(request: ContainerUpdateRequest, name: str) -> bool:
+    if name == "MemorySwappiness":  # 0 is a value, and -1 the default
+        return request.MemorySwappiness not in {None, -1}
+    return bool(getattr(request, name))
 
 
 def apply_update(host_config: HostConfig, request: ContainerUpdateRequest) -> HostConfig:

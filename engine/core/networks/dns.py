@@ -54,14 +54,15 @@ class DnsEntry(Struct, frozen=True):
 class DnsView(Struct, frozen=True, kw_only=True):
     """The names that one container can resolve.
 
-    `networks` are (id, name) in search order; `links` are this container's `--link` aliases, in
-    lower case. `subnets` are the subnets of its networks, in CIDR form. `may_forward` is False if
-    all its networks are internal, to prevent data exfiltration over DNS (CVE-2024-29018).
+    `networks` are (id, name) in search order; `links` maps a network's id and a `--link` alias to
+    the target, in lower case. `subnets` are the subnets of its networks, in CIDR form.
+    `may_forward` is False if all its networks are internal, to prevent data exfiltration over DNS
+    (CVE-2024-29018).
     """
 
     networks: tuple[tuple[str, str], ...]
     subnets: tuple[str, ...] = ()
-    links: dict[str, str] = {}
+    links: dict[tuple[str, str], str] = {}
     may_forward: bool = True
 
 
@@ -105,11 +106,11 @@ class DnsDirectory:
         names = self._names.get(network_id, {})
         return all(names.get(name.lower(), {}).get(key) == entry for name in entry.names)
 
-    def find(self, view: DnsView, name: str) -> list[DnsEntry]:
+    def find(self, view: DnsView, query: str) -> list[DnsEntry]:
         """Return a name's entries from the first network in the search order that has any."""
-        name = view.links.get(name, name)
-        host, _, suffix = name.rpartition(".")
         for network_id, network_name in view.networks:
+            name = view.links.get((network_id, query), query)
+            host, _, suffix = name.rpartition(".")
             names = self._names.get(network_id, {})
             entries = names.get(name)
             if not entries and host and suffix == network_name.lower():

@@ -18,6 +18,7 @@ _BRIDGE_PREFIX = "com.docker.network.bridge."
 _MTU_OPTION = "com.docker.network.driver.mtu"
 _IFACE_PREFIX_OPTION = "com.docker.network.container_iface_prefix"
 _IFNAME_OPTION = "com.docker.network.endpoint.ifname"
+ENDPOINT_OPTIONS = frozenset({_IFNAME_OPTION, "com.docker.network.endpoint.sysctls"})
 _INTERFACE_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,14}")
 # `lo` always exists, and `all` and `default` are reserved for the per-interface sysctls.
 _RESERVED_INTERFACES = ("lo", "all", "default")

@@ -20,6 +20,7 @@ from manager.core.compatibility import get_level
 from manager.core.features import NODE_LOCAL_DRIVERS, FeatureUnavailable
 from manager.core.objects.network import Network
 from manager.core.store.transaction import Transaction
+from manager.core.validate.ignored import list_ignored_network_fields
 from manager.core.validate.networks import check_network_spec
 
 INGRESS_NAME = "ingress"
@@ -71,7 +72,8 @@ def parse_network_request(
         )
     if request.EnableIPv4 is False and has_ipv4(spec):
         raise Ipv4Required
-    return spec, check_network_labels(request, level)
+    warnings = [check_network_labels(request, level), *list_ignored_network_fields(request, spec)]
+    return spec, "; ".join(filter(None, warnings))
 
 
 def add_network(tx: Transaction, network: Network) -> None:

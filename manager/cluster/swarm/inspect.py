@@ -11,6 +11,7 @@ from api.types.swarm import ClusterInfo, JoinTokens, PeerNode, Swarm, SwarmInfo
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.cluster.swarm.render import to_info, to_swarm
+from manager.core.validate.ignored import list_ignored_swarm_fields
 
 _FRAGILE_MANAGER_COUNT = 2
 TWO_MANAGERS_WARNING = (
@@ -38,6 +39,9 @@ async def describe_swarm(env: ClusterEnv, *, has_leader: bool = True) -> SwarmIn
     view = env.store.view()
     cluster: ClusterInfo | UnsetType = next((to_info(cluster) for cluster in view.clusters), UNSET)
     managers = [node for node in view.nodes.by(membership="manager") if node.manager is not None]
+    warnings = [TWO_MANAGERS_WARNING] if len(managers) == _FRAGILE_MANAGER_COUNT else []
+    if cluster is not UNSET:  # the responses to `swarm init` and `update` have no room for these
+        warnings += [f"WARNING: {text}" for text in list_ignored_swarm_fields(cluster.Spec)]
     return SwarmInfo(
         NodeID=env.node_id,
         ControlAvailable=True,
@@ -51,5 +55,5 @@ async def describe_swarm(env: ClusterEnv, *, has_leader: bool = True) -> SwarmIn
         Nodes=len(view.nodes),
         Managers=len(managers),
         Cluster=env.redactor.hide(cluster, "cluster", ""),
-        Warnings=[TWO_MANAGERS_WARNING] if len(managers) == _FRAGILE_MANAGER_COUNT else UNSET,
+        Warnings=warnings or UNSET,
     )

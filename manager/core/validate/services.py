@@ -17,6 +17,7 @@ from manager.core.objects.node import Node
 from manager.core.service_spec import REPLICA_LIMIT
 from manager.core.validate.containers import SAMPLE_CONTEXT
 from manager.core.validate.endpoints import check_endpoint_spec
+from manager.core.validate.ignored import list_ignored_service_fields
 from manager.core.validate.labels import check_service_labels
 from manager.core.validate.names import check_dns_name
 from manager.core.validate.plugins import check_plugin_service
@@ -50,7 +51,11 @@ def check_service_spec(
         _check_update(spec.UpdateConfig)
     _check_update(spec.RollbackConfig)
     check_endpoint_spec(spec.EndpointSpec)
-    return [*check_service_labels(spec, stored, level), *_mount_warnings(spec, nodes)]
+    return [
+        *check_service_labels(spec, stored, level),
+        *_mount_warnings(spec, nodes),
+        *list_ignored_service_fields(spec),
+    ]
 
 
 def _mount_warnings(spec: ServiceSpec, nodes: Iterable[Node]) -> list[str]:

@@ -272,3 +272,62 @@ def test_inspect_shows_masked_paths_and_null_for_unset_limits(daemon: Node) -> N
     assert "/proc/kcore" in host_config["MaskedPaths"]
     assert "/proc/sys" in host_config["ReadonlyPaths"]
     assert (None, None) == (host_config["MemorySwappiness"], host_config["PidsLimit"])
+
+
+def test_oom_of_a_child_is_reported_while_the_container_runs(daemon: Node) -> None:
+    script = "tail /dev/zero; sleep 600"
+    daemon.docker("run", "-d", "--name", "tight", "-m", "10m", "--memory-swap", "10m", "busybox",
+                  "sh", "-c", script)  # fmt: skip
+
+    def get_state() -> str:
+        return daemon.docker(
+            "inspect", "-f", "{{.State.Status}} {{.State.OOMKilled}}", "tight"
+        ).stdout
+
+    wait_until(lambda: get_state() == "running true\n", "the OOM kill")
+    query = "events", "--until", "0s", "-f", "container=tight", "-f", "event=oom"
+    # The client rounds the time down to a whole second.
+    wait_until(lambda: "container oom" in daemon.docker(*query).stdout, "the event")
+
+
+def test_container_has_its_files_before_and_after_it_runs(daemon: Node, tmp_path: Path) -> None:
+    daemon.docker("create", "--name", "job", "-h", "box", "-w", "/srv/job", "busybox", "sh", "-c",
+                  "cat input; readlink /etc/mtab")  # fmt: skip
+    (tmp_path / "input").write_text("data\n")
+    changes = daemon.docker("diff", "job").stdout
+
+    daemon.docker("cp", str(tmp_path / "input"), "job:/srv/job/")
+    output = daemon.docker("start", "-a", "job").stdout
+    daemon.docker("cp", "job:/etc/hostname", str(tmp_path))
+
+    assert changes == "A /srv\nA /srv/job\n"
+    assert output == "data\n/proc/mounts\n"
+    assert (tmp_path / "hostname").read_text() == "box\n"
+
+
+def test_link_local_addresses_are_applied_and_others_refused(daemon: Node) -> None:
+    flags = "--link-local-ip", "169.254.7.7", "--link-local-ip", "fe80::7"
+    addresses = daemon.docker("run", "--rm", *flags, "busybox", "busybox", "ip", "address").stdout
+    refused = daemon.docker("create", "--link-local-ip", "10.9.10.11", "busybox", check=False)
+
+    assert "169.254.7.7/16" in addresses
+    assert "fe80::7/64" in addresses
+    assert "not link local: 10.9.10.11" in refused.stderr
+
+
+def test_directory_without_devices_is_refused(daemon: Node, tmp_path: Path) -> None:
+    result = daemon.docker("run", "--rm", "--device", str(tmp_path), "busybox", "true", check=False)
+
+    assert "not a device node" in result.stderr
+
+
+def test_classic_builder_runs_the_stages_command_for_an_empty_run(daemon: Node) -> None:
+    dockerfile = b'FROM busybox\nCMD ["echo", "from-cmd"]\nRUN []\n'
+    classic = {"DOCKER_BUILDKIT": "0"}
+
+    built = daemon.docker("build", "--rm=false", "-t", "empty-run", "-", stdin=dockerfile,
+                          environment=classic)  # fmt: skip
+    daemon.docker("rmi", "empty-run")
+
+    assert "\nfrom-cmd\n" in built.stdout
+    assert "rm=false has no effect" in built.stdout

@@ -46,7 +46,7 @@ def test_duplicate_name_is_refused(daemon: Node) -> None:
         (("-v", "/etc:/x", "-v", "/usr:/x"), "Duplicate mount point: /x"),
         (("--cap-add", "NOSUCH"), "NOSUCH"),
         (("--security-opt", "nosuch=1"), "security-opt"),
-        (("--net", "container:nosuch"), "No such container: nosuch"),
+        (("--pid", "container:nosuch"), "No such container: nosuch"),
         (("-w", "relative"), "needs to be an absolute path"),
         (("--stop-signal", "NOSUCH"), "invalid signal: NOSUCH"),
         (("--runtime", "nosuch"), "unknown or invalid runtime name: nosuch"),

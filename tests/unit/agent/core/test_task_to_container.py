@@ -158,7 +158,7 @@ def test_spec_fields_map_to_host_config() -> None:
             Dns=["1.1.1.1"],
             DnsSearch=["x"],
             DnsOptions=["ndots:2"],
-            ExtraHosts=["db:10.0.0.1"],
+            ExtraHosts=["db:10.0.0.1", "db.local:10.0.0.1"],
         )
         == result
     )

@@ -58,7 +58,7 @@ async def test_create_on_a_full_disk_releases_the_name(daemon: Daemon) -> None:
         ),
         (
             ContainerCreateRequest(
-                Image="busybox", HostConfig=HostConfig(NetworkMode="container:nosuch")
+                Image="busybox", HostConfig=HostConfig(PidMode="container:nosuch")
             ),
             InvalidArgument,
         ),

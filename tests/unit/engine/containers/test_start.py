@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import NotModified
+from api.errors import NoSuchContainer, NotModified
+from api.types.containers import HostConfig
 from engine.containers.start import start
 from tests.fakes.node import Daemon
-from tests.unit.engine.containers.lifecycle import run_container
+from tests.unit.engine.containers.lifecycle import create_container, run_container
 
 
 async def test_starting_twice_is_not_modified(daemon: Daemon) -> None:
@@ -15,3 +16,16 @@ async def test_starting_twice_is_not_modified(daemon: Daemon) -> None:
 
     with pytest.raises(NotModified):
         await start(daemon.env, container_id)
+
+
+async def test_shared_network_is_looked_up_at_the_start(daemon: Daemon) -> None:
+    guest = await create_container(daemon, HostConfig(NetworkMode="container:later"), "guest")
+    with pytest.raises(NoSuchContainer):
+        await start(daemon.env, guest)
+    owner = await run_container(daemon, name="later")
+
+    await start(daemon.env, guest)
+    second_guest = await run_container(daemon, HostConfig(NetworkMode="container:guest"))
+
+    assert daemon.store.get(guest).sandbox_key == daemon.store.get(owner).sandbox_key
+    assert daemon.bundles.specs[second_guest]["hostname"] == owner[:12]

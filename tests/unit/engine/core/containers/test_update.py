@@ -47,8 +47,10 @@ def test_old_api_versions_ignore_newer_fields(
         PidsLimit=7, BlkioDeviceReadBps=[ThrottleDevice("/dev/sda", 9)]
     )
 
-    after = apply_update(HostConfig(), without_ignored_fields(requested, version))
+    request, warnings = without_ignored_fields(requested, version)
+    after = apply_update(HostConfig(), request)
 
+    assert len(warnings) == [rates, pids].count(None)
     assert (rates, pids) == (after.BlkioDeviceReadBps, after.PidsLimit)
 
 

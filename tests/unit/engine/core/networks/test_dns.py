@@ -75,7 +75,7 @@ def test_container_name_is_never_forwarded(directory: DnsDirectory, kind: int) -
 
 def test_link_alias_resolves_only_for_the_linking_container(directory: DnsDirectory) -> None:
     """`--link db:sql` on a user-defined network."""
-    view = DnsView(networks=VIEW.networks, links={"sql": "db"})
+    view = DnsView(networks=VIEW.networks, links={(VIEW.networks[0][0], "sql"): "db"})
 
     assert resolve(directory, "sql", view=view) == ["10.1.0.3"]
     assert resolve(directory, "sql") is FORWARD
@@ -144,3 +144,12 @@ def test_invalid_domain_is_omitted_from_ptr_answer(network: str, expected: str) 
     names.put("c1", {"n1": DnsEntry(("web",), "10.1.0.2")})
 
     assert expected == names.reverse_lookup(DnsView(networks=(("n1", network),)), "10.1.0.2")
+
+
+def test_link_alias_is_known_only_on_its_network() -> None:
+    directory = DnsDirectory()
+    directory.put("db", {"n1": DnsEntry(names=("db",), ipv4="10.0.1.2", ipv6="")})
+    view = DnsView(networks=(("n0", "zero"), ("n1", "one")), links={("n0", "sql"): "db"})
+
+    assert directory.find(view, "sql") == []
+    assert [entry.ipv4 for entry in directory.find(view, "db")] == ["10.0.1.2"]

@@ -1,0 +1,79 @@
+"""Name the settings of services, networks and the swarm that are stored but have no effect."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from api.node_networks import is_node_local
+from api.types.cluster_networks import NetworkSpec
+from api.types.networks import NetworkCreateRequest
+from api.types.services import ServiceSpec
+from api.types.swarm import SwarmSpec
+
+_DEFAULT_ELECTION_TICKS = 10
+
+
+def list_ignored_service_fields(spec: ServiceSpec) -> list[str]:
+    """Return a warning for each field of a service that has no effect in this spec."""
+    task = spec.TaskTemplate
+    is_global = spec.Mode.Global is not None or spec.Mode.GlobalJob is not None
+    preferences = task.Placement and task.Placement.Preferences
+    configs = task.ContainerSpec.Configs if task.ContainerSpec else []
+    has_runtime_config = any(config.File is None for config in configs)
+    has_two_lists = spec.Networks and task.Networks and spec.Networks != task.Networks
+    return _format_warnings(
+        [
+            ("Placement.Preferences", is_global and preferences, "a global service is not spread"),
+            ("Networks", has_two_lists, "TaskTemplate.Networks takes precedence"),
+            ("Configs.Runtime", has_runtime_config, "it is for credential specs on Windows"),
+        ]
+    )
+
+
+def list_ignored_network_fields(request: NetworkCreateRequest, spec: NetworkSpec) -> list[str]:
+    """Return a warning for each field of a request that the network's spec cannot apply."""
+    if request.IPAM is None:
+        return []
+    pools = request.IPAM.Config
+    return _format_warnings(
+        [
+            (
+                "IPAM.Options",
+                request.IPAM.Options and request.IPAM.Driver in {"", "default"},
+                "the default IPAM driver has none",
+            ),
+            (
+                "AuxiliaryAddresses",
+                not is_node_local(spec) and any(pool.AuxiliaryAddresses for pool in pools),
+                "an overlay network cannot reserve addresses; use --ip-range",
+            ),
+            (
+                "Gateway",
+                any(pool.Gateway and not pool.Subnet for pool in pools),
+                "it has no Subnet",
+            ),
+            (
+                "IPRange",
+                any(pool.IPRange and not pool.Subnet for pool in pools),
+                "it has no Subnet",
+            ),
+        ]
+    )
+
+
+def list_ignored_swarm_fields(spec: SwarmSpec) -> list[str]:
+    """Return a warning for each setting of the swarm that differs from its default in vain."""
+    raft, is_fixed = spec.Raft, "Raft's timing is fixed"
+    has_ca_options = any(external.Options for external in spec.CAConfig.ExternalCAs)
+    return _format_warnings(
+        [
+            ("Raft.ElectionTick", raft.ElectionTick not in {0, _DEFAULT_ELECTION_TICKS}, is_fixed),
+            ("Raft.HeartbeatTick", raft.HeartbeatTick > 1, is_fixed),
+            ("Raft.KeepOldSnapshots", raft.KeepOldSnapshots, "one snapshot is kept"),
+            ("ExternalCAs.Options", has_ca_options, "the protocol cfssl has none"),
+        ]
+    )
+
+
+def _format_warnings(rows: Iterable[tuple[str, object, str]]) -> list[str]:
+    return [f"{name} is ignored: {reason}" for name, value, reason in rows if value]
