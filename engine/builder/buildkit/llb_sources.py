@@ -137,8 +137,9 @@ def _apply_copy(remote_source: RemoteSource, copy: FileActionCopy) -> RemoteSour
     """Return the source that results from copying part of `remote_source` into scratch."""
     if copy.dest.strip("/."):
         raise _unsupported_error()
-    for field in UnknownFieldSet(copy):
-        if name := _COPY_OPTIONS.get(field.field_number):
+    unknown = UnknownFieldSet(copy)
+    for index in range(len(unknown)):
+        if name := _COPY_OPTIONS.get(unknown[index].field_number):
             raise Unsupported(f"the option {name} of an LLB copy is not supported")
     if remote_source.name:
         _check_no_checksum(remote_source)
