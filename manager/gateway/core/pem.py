@@ -179,6 +179,9 @@ def _build_bundle(
     for certificate in chain:
         _check_strength(certificate)
     leaf = chain[0]
+    # The key would be written as plain RSA, which OpenSSL on the nodes does not match to the leaf.
+    if leaf.public_key_algorithm_oid == x509.PublicKeyAlgorithmOID.RSASSA_PSS:
+        raise UnusablePem("has an RSA-PSS key, which nodes cannot serve: use RSA or ECDSA")
     pem = b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
     pem += key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     if len(pem) > MAX_PEM_BYTES:

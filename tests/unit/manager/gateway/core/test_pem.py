@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from contextlib import suppress
 
 import pytest
@@ -109,3 +110,11 @@ def test_unusable_text_is_refused_without_being_quoted(text, reason):
 def test_damaged_text_raises_no_other_error(offset, length, inserted):
     with suppress(UnusablePem):
         read_bundle(SHOP.pem[:offset] + inserted.encode() + SHOP.pem[offset + length :])
+
+
+def test_rsa_pss_key_is_refused_since_nodes_cannot_load_it():
+    options = ["-newkey", "rsa-pss", "-nodes", "-keyout", "-", "-subj", "/CN=a"]
+    pem = subprocess.run(["openssl", "req", "-x509", *options], check=True, capture_output=True)
+
+    with pytest.raises(UnusablePem, match="RSA-PSS"):
+        read_bundle(pem.stdout)
