@@ -224,7 +224,8 @@ def _parse_problem(body: bytes) -> messages.Error | None:
         document = json.loads(body)
         if document["type"].startswith(_ERROR_PREFIXES):
             fields = {"type": document["type"], "detail": str(document.get("detail") or "")}
-            return messages.Error.from_json(fields)
+            problem: messages.Error = messages.Error.from_json(fields)
+            return problem
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
         pass
     return None
