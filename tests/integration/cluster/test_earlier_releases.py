@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.docker_plugins import needs_plugins
-from tests.formats import second_release
+from tests.formats import second_release, third_release
 from tests.formats.first_release import ARCHIVE, STABLE_FIELDS, archive_hosts, inspect_all
 from tests.integration.cluster.hosts import Cluster, start_all
 from tests.integration.cluster.lan import run
@@ -85,6 +85,8 @@ def is_subset(before: Any, now: Any) -> bool:
     """Return whether a response still has all keys and values of an earlier one."""
     if isinstance(before, dict) and isinstance(now, dict):
         return all(is_subset(value, now.get(key)) for key, value in before.items())
+    if isinstance(before, list) and isinstance(now, list):
+        return len(before) == len(now) and all(map(is_subset, before, now))
     return bool(before == now)
 
 
@@ -94,6 +96,7 @@ def test_data_of_the_first_release_opens_with_all_objects() -> None:
 
         check_objects(hosts[0])
         assert "1 (current)" in hosts[0].skep("service", "history", "web")
+        assert hosts[0].skep("compatibility", "show", "-q") == "0.2.0\n"
 
 
 @needs_plugins
@@ -132,3 +135,22 @@ def test_data_of_the_second_release_opens_with_histories_caches_and_journal() ->
 
         repeated = second_release.migrate(Path(__file__).parents[3], hosts[1], first)
         assert repeated == "Everything has been transferred already.\n"
+
+
+def test_data_of_the_third_release_opens_with_stacks_claims_secrets_and_policy() -> None:
+    with archive_hosts(UpgradableHost, third_release.NAME) as hosts:
+        first = hosts[0]
+        open_archive(hosts, third_release.ARCHIVE)
+
+        check_objects(first, except_service="paused")
+        before = json.loads((first.root / "routes.json").read_text())
+        for route, response in third_release.read_routes(first).items():
+            assert is_subset(without_empty(before[route]), without_empty(response)), route
+        assert first.skep("stack", "history", "-q", "shop").split() == ["2", "1"]
+        assert [claim["Name"] for claim in first.get("/cluster/claims")] == ["db.1"]
+        secret = read_in_task(first, "db", "/run/secrets/generated")
+        assert secret
+        assert read_in_task(first, "db", "/data/first") == secret
+        assert first.get("/nodes/host2")["Drain"]["State"] == "complete"
+        assert first.get("/services/aborted")["UpdateStatus"]["State"] == "rollback_paused"
+        assert first.skep("compatibility", "show", "-q") == "0.3.0\n"

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from api.compatibility import ROLLOUT_STATES
 from api.formats import CLUSTER_SCHEMA
 from api.types.access import AccessPolicy, AccessScope, Grant
 from tests.integration.cluster.access import add_tls_ports, apply_policy, call_as_root, log_in
@@ -20,6 +21,7 @@ from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.releases import (
     FIRST_RELEASE,
     SECOND_RELEASE,
+    THIRD_RELEASE,
     UpgradableHost,
     unpack_release,
 )
@@ -146,6 +148,14 @@ def _rollout(manager: Host) -> tuple[str, int]:
     return status["State"], status["Share"]
 
 
+def _update_state(manager: Host) -> str:
+    return str(manager.get("/services/web")["UpdateStatus"]["State"])
+
+
+def _node_level(host: Host) -> str:
+    return str(host.get("/skep/compatibility")["Level"])
+
+
 @pytest.mark.timeout(600)  # five restarts of daemons, each waited for
 def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release: Path) -> None:
     """One manager returns to 0.2.0 in between; the new version completes rollout and rotation."""
@@ -165,6 +175,8 @@ def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release
         first.docker("service", "update", "-d", "--env-add", "ROUND=2", "web")
         wait_until(lambda: _rollout(first) == ("paused", 50), "the canary's pause", 60)
         before = container_ids(hosts)
+        report = first.skep("upgrade", "--check")
+        assert f"{ROLLOUT_STATES.after}. Affected: web." in report.partition("apply with")[0]
         assert "Wrote before.bak" in shell.run(first, example("swarm.md", "upgrade-backup"))
         leader = leader_of(hosts)
         follower, other = (host for host in hosts if host is not leader)
@@ -183,12 +195,20 @@ def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release
                         "newer version of Skep"
                         in host.docker(*CREATE_DAILY_JOB, check=False).stderr
                     )
+                    assert len(host.skep("rollout", "status", "web").splitlines()) == 1
+                    refusal = shell.run(host, "skep compatibility set 0.3.0", exit_code=1)
+                    assert "newer version of Skep" in refusal
 
         assert stats.lost == []
         assert container_ids(hosts) == before
         assert _rollout(first) == ("paused", 50)
         wait_until(lambda: _schema(first) == CLUSTER_SCHEMA, "the new schema")
         first.docker(*CREATE_DAILY_JOB)
+        first.docker("service", "update", "-d", "--label-add=team=shop", "web")
+        assert _update_state(first) == "paused"
+        assert "level is 0.2.0" in shell.run(first, example("compatibility-levels.md", "set"))
+        assert _update_state(first) == "updating"
+        wait_until(lambda: {_node_level(host) for host in hosts} == {"0.3.0"}, "the nodes' levels")
         apply_policy(first, AccessPolicy())  # the rollout and the rotation end under a policy
         wait_until(lambda: "administrator" in leader.skep("auth", "whoami"), "the policy", 60)
         first.skep("rollout", "promote", "web")
@@ -203,6 +223,42 @@ def test_paused_canary_of_the_second_release_survives_the_upgrade(second_release
             return [read.stdout for read in reads] == ["second"]
 
         wait_until(has_new_secret, "the rotated secret", 60)
+
+
+@pytest.mark.timeout(600)  # five restarts of daemons, each waited for
+def test_cluster_of_the_third_release_keeps_its_tasks_and_its_behavior(tmp_path: Path) -> None:
+    """One manager returns to 0.3.0 in between, and the last to be upgraded is a worker."""
+    release = unpack_release(THIRD_RELEASE, "0.3.0", tmp_path)
+    with hosts_on_a_lan(3, partial(UpgradableHost, program=release)) as hosts:
+        create_swarm(hosts, managers=2, heartbeat=HEARTBEAT)
+        load_busybox(hosts)
+        first, second, worker = hosts
+        labels = ("strategy=canary", "steps=50:pause,100", "bake=1s")
+        flags = [f"--label=skep.rollout.{label}" for label in labels]
+        create_service(first, "web", "--replicas=3", "-p", f"{PORT}:80", *flags, *SERVER)
+        wait_for_tasks(first, "web", 3)
+        first.docker("service", "update", "-d", "--env-add", "ROUND=2", "web")
+        wait_until(lambda: _rollout(first) == ("paused", 50), "the canary's pause", 60)
+        before = container_ids(hosts)
+        assert "compatibility" not in first.skep("upgrade", "--check")
+
+        for host, program in ((second, None), (second, release), (second, None), (first, None)):
+            assert _schema(first) == 3
+            host.change_release(program)
+            wait_for_managers(host, 2)
+            wait_for_node_state(host, host, "Ready")
+            assert _update_state(host) == "updating"
+        wait_until(lambda: _schema(first) == CLUSTER_SCHEMA, "the new schema")
+
+        assert container_ids(hosts) == before
+        assert first.skep("compatibility", "show", "-q") == "0.3.0\n"
+        state_id = first.get("/services/web/rollout")["StateID"]
+        refusal = shell.run(second, "skep rollout promote --state 0123 web", exit_code=1)
+        assert "has changed since you looked" in refusal
+        second.skep("rollout", "promote", "--state", state_id, "web")
+        first.skep("rollout", "status", "--timeout=2m", "web")
+        worker.change_release(None)
+        assert _node_level(worker) == "0.3.0"
 
 
 @pytest.mark.soak

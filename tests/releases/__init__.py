@@ -1,0 +1,1 @@
+"""The examples of each release's own manual, run against this version."""

@@ -1,0 +1,279 @@
+"""The steps that go through each release's manual, and the blocks that they leave out."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from tests.releases.transcript import BlockKey, Step
+
+_TASK_COUNTS = r"running: \d+ old, \d+ new"
+_NEXT_STATE = r"\d+ % of traffic is on revision \d+: (starting|holding|baking).*"
+_NUMBERS = r"\b\d[\d,.]*"
+_REMOVE_SERVICES = Step("docker service rm $(docker service ls -q)")
+_CREATE = "docker service create -d --no-resolve-image"
+_WORKER_TOKEN = "$(docker -H $MANAGER_URL swarm join-token -q worker)"
+# Without a terminal, as in a script.
+_DEMO = {"-it skep-demo sh": "skep-demo true"}
+_PRUNE = {"prune ": "prune --force "}
+
+
+def _use_secrets(service: str) -> Step:
+    return Step(f"""
+        echo old | docker secret create password -
+        echo old | docker config create settings -
+        echo new | tee new-password.txt > settings.conf
+        {_CREATE} --name {service} --secret password --config settings web:1
+        replicas {service} 1/1
+    """)
+
+
+_FOUR_REVISIONS = Step(f"""
+    {_CREATE} --name web --replicas 0 web:1
+    for tag in 2 3 4; do docker service update -d --image web:$tag web; done >/dev/null
+""")
+_SHOW_IMAGE = Step("docker service inspect -f '{{.Spec.TaskTemplate.ContainerSpec.Image}}' web")
+_SHOW_LABELS = Step("docker service inspect -f '{{json .Spec.Labels}}' web")
+
+# What the prose of 0.1.0 and 0.2.0 promises, or these releases simply did.
+_EARLY_HABITS = (
+    Step(f"""
+        {_CREATE} --name typo --replicas 0 --label skep.scheduler=foo web:1
+        {_CREATE} --name place --replicas 0 --container-label skep.rollout.strategy=canary web:1
+        docker volume create --label skep.rebalance=auto --label a=1 one
+        docker volume create --label b=1 other
+        docker volume prune --all --force --filter 'label!=a' --filter 'label!=b'
+        docker volume ls --format '{{{{.Name}}}}'
+        docker volume rm one other
+    """),
+    Step("""
+        docker context create elsewhere --docker host=unix:///nowhere.sock
+        unset DOCKER_HOST
+        docker context use elsewhere
+        skep cluster status | grep -c 'has a quorum'
+        skep network doctor >/dev/null
+        docker context use default
+    """),
+    Step("""
+        echo hush | docker secret create modeless -
+        id=$(docker secret inspect -f '{{.ID}}' modeless)
+        secret='{"SecretID": "'$id'", "SecretName": "modeless", "File": {"Name": "s", "Mode": 0}}'
+        task='"ContainerSpec": {"Image": "web:1", "Secrets": ['$secret']}'
+        place='"Placement": {"Constraints": ["node.role==manager"]}'
+        curl -fso /dev/null --unix-socket /run/skep.sock http://localhost/services/create \\
+            --json '{"Name": "reader", "TaskTemplate": {'"$task, $place"'}}'
+        replicas reader 1/1
+        echo $(docker exec $(docker ps -q -f name=reader) ls -lL /run/secrets/s | cut -c1-10)
+    """),
+    _REMOVE_SERVICES,
+)
+
+
+def _leave_and_join(block: BlockKey) -> Sequence[Step]:
+    """Run the block that sets up a swarm; each of its commands has its own machine."""
+    values = {"SWMTKN-1-... 10.0.0.1": f"{_WORKER_TOKEN} $MANAGER", "10.0.0.1": "$OWN"}
+    return (
+        Step(block, values, host=1, lines=slice(4, 5)),
+        Step(block, values, host=1, lines=slice(0, 2)),
+        Step("docker swarm leave --force", host=1),
+        Step(block, values, host=1, lines=slice(2, 3)),
+        Step(block, values, lines=slice(3, 4)),
+    )
+
+
+def _restore_on_worker(block: BlockKey, lines: slice) -> Sequence[Step]:
+    return (
+        Step("docker swarm leave --force", host=1),
+        Step("cp $(dirname ${MANAGER_URL#unix://})/home/*.{bak,key} .", host=1),
+        Step(block, host=1, lines=lines, output="none"),
+        Step("docker node inspect -f '{{.Spec.Role}}' self", host=1),
+    )
+
+
+_FIRST: Sequence[Step] = (
+    Step(("README.md", 2), _DEMO),
+    Step(f"{_CREATE} --name web web:1"),
+    Step(("services.md", 2), {"update ": "update -d "}, lines=slice(0, 1)),
+    _SHOW_LABELS,
+    Step(("services.md", 2), {"update ": "update -d "}, lines=slice(1, 2)),
+    _SHOW_LABELS,
+    *_EARLY_HABITS,
+    *_leave_and_join(("swarm.md", 1)),
+    Step(("swarm.md", 2), lines=slice(0, 1), output="none"),
+    *_restore_on_worker(("swarm.md", 2), slice(1, 2)),
+)
+
+_WATCH = "skep rollout status --watch web"
+_AT_GATE = "rollout web 'waits to be promoted'"
+_SECOND: Sequence[Step] = (
+    Step(("README.md", 1), _DEMO, lines=slice(1, 2)),
+    Step(
+        ("rollouts.md", 1),
+        {"10:5m": "10:1s", _WATCH: f"({_AT_GATE}; skep rollout abort web >/dev/null) & {_WATCH}"},
+        output="last line",
+        varying=_TASK_COUNTS,
+    ),
+    Step(f"""
+        update_state web
+        skep rollout retry web
+        {_AT_GATE}
+        update_state web
+        skep rollout status web
+        skep rollout ls
+    """),
+    Step(("rollouts.md", 2), varying=_NEXT_STATE),
+    # "Without -d, docker service update waits, and ends with an error at a pause."
+    Step("""
+        timeout 60 docker service update --quiet --image web:2 web >/dev/null
+        update_state web
+        docker service rollback -d web
+        update_state web
+        skep rollout history web
+    """),
+    Step(("rollouts.md", 4)),
+    Step(f"""
+        {_AT_GATE}
+        update_state web
+        skep rollout promote web
+        rollout web baking
+        skep rollout complete web
+        {_WATCH}
+        update_state web
+    """, varying=f"{_NEXT_STATE}|{_TASK_COUNTS}"),
+    Step("docker network create -d overlay shop"),
+    Step("""
+        docker service rm web
+        docker service create -d --name web --network shop \\
+            --label skep.rollout.strategy=blue-green --label skep.rollout.steps=0:pause,100 web:3
+        replicas web 1/1
+    """),
+    Step(("rollouts.md", 8), {"web-tests:1 curl -f": "busybox wget -q -O -", "/health": "/"}),
+    Step(f"{_AT_GATE}\nupdate_state web"),
+    _REMOVE_SERVICES,
+    Step(("rollouts.md", 3), {"services:": 'version: "3.8"\nservices:'}, file="stack.yml"),
+    Step("""
+        docker stack deploy --detach -c stack.yml store
+        replicas store_web 1/1
+        sed -i s/web:2/web:3/ stack.yml
+        docker stack deploy --detach -c stack.yml store
+        rollout store_web holding
+        skep rollout status store_web
+        update_state store_web
+    """),
+    _REMOVE_SERVICES,
+    _FOUR_REVISIONS,
+    Step(("services.md", 2)),
+    _SHOW_IMAGE,
+    Step(("services.md", 3), {"update ": "update -d "}),
+    _REMOVE_SERVICES,
+    Step(("services.md", 4)),
+    Step(("services.md", 5)),
+    _use_secrets("user"),
+    Step(("services.md", 6)),
+    *_EARLY_HABITS,
+    Step(("operations.md", 1), _PRUNE, lines=slice(0, 2)),
+    Step("skep doctor", output="none"),
+    Step(("operations.md", 4), host=1, lines=slice(0, 1)),
+    Step(("operations.md", 4), lines=slice(1, 2)),
+    Step(f"docker swarm join --token {_WORKER_TOKEN} $MANAGER:2377", host=1),
+    *_leave_and_join(("swarm.md", 1)),
+    Step(("swarm.md", 4), output="none"),
+    Step(("swarm.md", 3), lines=slice(0, 2), output="none"),
+    *_restore_on_worker(("swarm.md", 3), slice(2, 3)),
+    Step(("operations.md", 2), varying=_NUMBERS),
+)  # fmt: skip
+
+_MEASUREMENTS = rf"{_TASK_COUNTS}|(?<=%) (?:-|[\d.]+ %)(?: \d+)+"
+_THIRD: Sequence[Step] = (
+    Step(("rollouts.md", 2), {"10:5m": "10:1s"}, output="none"),
+    Step("update_state web\nskep rollout status web", varying=_MEASUREMENTS),
+    Step(("rollouts.md", 3), lines=slice(0, 1)),
+    Step("update_state web\nskep rollout status --quiet --watch web"),
+    Step(("rollouts.md", 3), lines=slice(1, 3), output="none"),
+    Step(("cli.md", 8), varying=r"(?m) \d+$"),
+    Step(("rollouts.md", 4), varying=_NEXT_STATE),
+    Step(("rollouts.md", 5), output="none"),
+    Step("skep rollout history -q web\nskep rollout status --format '{{.State}} {{.Share}}' web"),
+    _REMOVE_SERVICES,
+    _FOUR_REVISIONS,
+    Step(("services.md", 2)),
+    _SHOW_IMAGE,
+    Step(("services.md", 3), {"update ": "update -d "}),
+    Step(("maintenance.md", 4)),
+    _SHOW_LABELS,
+    _REMOVE_SERVICES,
+    Step(("services.md", 4)),
+    Step(("services.md", 5)),
+    Step(f"{_CREATE} --name typo --label skep.scheduler=foo web:1"),
+    _REMOVE_SERVICES,
+    _use_secrets("web"),
+    Step(("secrets.md", 1)),
+    Step(("secrets.md", 3), varying=r"\b[0-9a-z]{12}\b|host\d"),
+    Step(("secrets.md", 5)),
+    Step(("secrets.md", 6)),
+    Step(("secrets.md", 12)),
+    Step(("maintenance.md", 1), {"host2": "host1"}, output="last line"),
+    Step(("stateful.md", 1), {"--quiet": "-d", "skep claim": "replicas db 2/2\nskep claim"}),
+    Step(("maintenance.md", 3), {"host2": "host1"}),
+    _REMOVE_SERVICES,
+    Step(("stacks.md", 1), file="blog.yml"),
+    Step("echo key > api-key.txt"),
+    Step(("stacks.md", 2), output="last line"),
+    Step(("stacks.md", 3)),
+    Step(("stacks.md", 5), output="last line"),
+    Step(("stacks.md", 8), lines=slice(0, 1)),
+    _REMOVE_SERVICES,
+    Step(("tasks.md", 1), {"create ": "create --stop-signal KILL "}),
+    Step(("autoscaling.md", 1), {"create ": "create -d "}),
+    Step(("autoscaling.md", 2), output="none"),
+    Step(("api.md", 1), output="none"),
+    Step(("monitoring.md", 12), output="none"),
+    _REMOVE_SERVICES,
+    Step(("operations.md", 1), _PRUNE, lines=slice(0, 2)),
+    Step(("swarm.md", 1)),
+    Step(("swarm.md", 5), output="none"),
+    Step(("swarm.md", 3), output="none"),
+    *_restore_on_worker(("swarm.md", 4), slice(None)),
+    Step(("operations.md", 2), varying=_NUMBERS),
+)
+
+STEPS: Mapping[str, Sequence[Step]] = {"0.1.0": _FIRST, "0.2.0": _SECOND, "0.3.0": _THIRD}
+
+_NO_COMMANDS = "a drawing, output or settings"
+_MACHINE = "changes the machine or the clone; tests/integration/node covers that"
+_REPEATED = "repeats commands of other blocks"
+_SERVERS = "needs other servers, plugins or hardware"
+_NOT_YET = "only today's version of the page is run, by tests/manual or tests/integration"
+
+LEFT_OUT: Mapping[str, Mapping[str, Sequence[str | BlockKey]]] = {
+    "0.1.0": {
+        _NO_COMMANDS: ("architecture.md", "logging.md", ("services.md", 1)),
+        _MACHINE: ("benchmarks.md", ("README.md", 1), ("README.md", 3)),
+    },
+    "0.2.0": {
+        _NO_COMMANDS: (
+            "architecture.md", "configuration.md", "logging.md", ("services.md", 1),
+            ("rollouts.md", 5), ("rollouts.md", 6), ("rollouts.md", 7),
+        ),
+        _MACHINE: ("benchmarks.md", "development.md", "install.md", ("swarm.md", 5)),
+        _REPEATED: (("operations.md", 3), ("swarm.md", 2)),
+        _SERVERS: ("kubernetes.md",),
+    },
+    "0.3.0": {
+        _NO_COMMANDS: ("configuration.md",),
+        _MACHINE: ("README.md", "cluster-setup.md", "install.md", "rootless.md"),
+        _SERVERS: (
+            "authorization-plugins.md", "ci.md", "cluster-volumes.md", "docker-files.md",
+            "gateway.md", "identity.md", "kubernetes.md", "logging.md", "login.md",
+            "network-plugins.md", "plugins.md", "privileges.md", "prometheus.md", "providers.md",
+            "proxies.md", "security-profiles.md", "signed-images.md", "vault.md", "volumes.md",
+        ),
+        _NOT_YET: (
+            "access.md", "api.md", "audit.md", "autoscaling.md", "cli.md", "compatibility.md",
+            "compose-files.md", "dashboard.md", "dashboard-hosting.md", "entitlements.md",
+            "images.md", "monitoring.md", "networks.md", "operations.md", "roles.md", "rollouts.md",
+            "scale.md", "scope-images.md", "secrets.md", "stacks.md", "stateful.md", "swarm.md",
+            "tasks.md",
+        ),
+    },
+}  # fmt: skip
+"""By reason, the blocks that no step runs. A page stands for all of its other blocks."""

@@ -1,0 +1,82 @@
+"""A script that follows a release's manual gets the same results after an upgrade."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from api.formats import CLUSTER_SCHEMA
+from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.releases import RELEASES, unpack_release
+from tests.integration.cluster.swarm import nodes, wait_for_node_state
+from tests.integration.node.node import wait_until
+from tests.manual import shell
+from tests.manual.conftest import needs_hosts
+from tests.manual.pages import ROOT
+from tests.releases.examples import LEFT_OUT, STEPS
+from tests.releases.record import TRANSCRIPTS, start_cluster, write_command
+from tests.releases.transcript import read_blocks, run_steps
+
+
+def upgrade(hosts: Cluster, version: str) -> None:
+    manager = hosts[0]
+    for host in reversed(hosts):
+        host.change_release(None)
+    wait_until(lambda: manager.info()["ControlAvailable"], "the manager", 60)
+    wait_until(lambda: manager.get("/cluster/status")["Schema"] == CLUSTER_SCHEMA, "the schema", 60)
+    for host in hosts:
+        wait_for_node_state(manager, host, "Ready")
+    wait_until(
+        lambda: all(version not in node["EngineVersion"] for node in nodes(manager).values()),
+        "the agents' sessions",
+        60,
+    )
+
+
+def without_added_fields(transcript: str, recorded: str) -> list[str]:
+    """Return a transcript's lines. A JSON object that has only gained fields counts as recorded."""
+    lines = transcript.splitlines()
+    for index, (line, old) in enumerate(zip(lines, recorded.splitlines(), strict=False)):
+        is_json = line.startswith('    {"') and old.startswith('    {"')
+        if is_json and has_fields(json.loads(line), json.loads(old)):
+            lines[index] = old
+    return lines
+
+
+def has_fields(now: Any, before: Any) -> bool:
+    if isinstance(now, dict) and isinstance(before, dict):
+        return all(key in now and has_fields(now[key], value) for key, value in before.items())
+    if isinstance(now, list) and isinstance(before, list):
+        return len(now) == len(before) and all(map(has_fields, now, before))
+    return bool(now == before)
+
+
+@pytest.mark.parametrize("version", RELEASES)
+def test_every_block_is_run_or_has_a_reason(version: str, tmp_path: Path) -> None:
+    blocks = read_blocks(unpack_release(RELEASES[version], version, tmp_path))
+    known = {step.source for step in STEPS[version]}.union(*LEFT_OUT[version].values())
+
+    assert [block for block in blocks if known.isdisjoint((block, block[0]))] == []
+
+
+@needs_hosts
+@pytest.mark.timeout(600)  # a whole manual
+@pytest.mark.parametrize("version", RELEASES)
+def test_examples_give_the_results_of_their_release(version: str, tmp_path: Path) -> None:
+    release = unpack_release(RELEASES[version], version, tmp_path)
+    with start_cluster(release) as hosts:
+        upgrade(hosts, version)
+
+        transcript = run_steps(
+            hosts, release, STEPS[version], write_command(ROOT, tmp_path / "bin")
+        )
+
+        errors = (shell.home(hosts[0]) / "errors.log").read_text()
+        recorded = (TRANSCRIPTS / f"{version}.txt").read_text()
+        assert without_added_fields(transcript, recorded) == recorded.splitlines(), errors
+        # The steps end with a cluster that the second host has restored from a backup.
+        level = hosts[1].skep("compatibility", "show", "-q").strip()
+        assert level == ("0.3.0" if version == "0.3.0" else "0.2.0")
