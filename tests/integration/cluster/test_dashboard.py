@@ -256,7 +256,7 @@ def test_open_dialog_does_not_promote_after_a_failure(log_in, manager: Host) -> 
     expect(page.locator(".page-header")).to_contain_text("rollout halted")
     button(dialog, "Promote to 100%").click()
 
-    expect(dialog).to_contain_text("has failed since you opened this dialog")
+    expect(dialog).to_contain_text("has changed since you looked at it")
     assert manager.get("/services/cart/rollout")["Step"] == 1
     button(dialog, "Cancel").click()
     button(page, "Abort").click()

@@ -9,8 +9,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from api.compatibility import CompatibilityLevel
 from api.errors import InvalidArgument
-from api.filters import Filters, InvalidFilter, parse_filters, passes_label_filters
+from api.filters import (
+    Filters,
+    InvalidFilter,
+    parse_filters,
+    passes_label_filters,
+    to_prune_filters,
+)
 
 _VALUES = st.dictionaries(st.text(), st.lists(st.text()), max_size=4)
 
@@ -85,3 +92,13 @@ def test_boolean_filter_is_parsed(values: list[str], flag: bool | None) -> None:
 def test_invalid_boolean_filter_is_rejected() -> None:
     with pytest.raises(InvalidFilter, match=r"^invalid filter 'dangling=\[maybe\]'$"):
         Filters({"dangling": ["maybe"]}).flag("dangling")
+
+
+@pytest.mark.parametrize(("level", "is_pruned"), [("0.2.0", False), ("0.3.0", True)])
+def test_object_with_one_of_two_excluded_labels_follows_the_compatibility_level(
+    level: str, *, is_pruned: bool
+) -> None:
+    filters = to_prune_filters(Filters({"label!": ["a", "b"]}), CompatibilityLevel(level))
+
+    assert passes_label_filters({"a": "1"}, filters) is is_pruned
+    assert passes_label_filters({"c": "1"}, filters)

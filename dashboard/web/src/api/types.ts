@@ -583,6 +583,7 @@ export interface RolloutStatus {
   IsHalted: boolean;
   IsOutdated: boolean;
   IsStale: boolean;
+  StateID: string;
   NotificationError: string;
   Sides: Array<RolloutSide>;
   Checks: Array<RolloutCheck>;

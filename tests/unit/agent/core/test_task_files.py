@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.core.task_files import MissingDependency, TaskFile, build_task_files
+from api.compatibility import CompatibilityLevel
 from api.errors import InvalidArgument
 from api.templates.errors import TemplateError
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
@@ -40,6 +41,15 @@ def test_secret_path_is_in_run_secrets_unless_absolute() -> None:
     files = build_task_files(task((secret(), secret("/etc/pw"))), NODE, SECRETS, {})
 
     assert ["/run/secrets/password", "/etc/pw"] == [file.target for file in files]
+
+
+@pytest.mark.parametrize(("level", "mode"), [("0.2.0", 0o444), ("0.3.0", 0)])
+def test_mode_zero_follows_the_compatibility_level(level: str, mode: int) -> None:
+    assigned = task((secret(Mode=0), secret("own", Mode=0o400)))
+
+    files = build_task_files(assigned, NODE, SECRETS, {}, CompatibilityLevel(level))
+
+    assert [file.mode for file in files] == [mode, 0o400]
 
 
 def test_owner_and_mode_are_those_of_the_reference() -> None:

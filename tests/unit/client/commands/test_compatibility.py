@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import argparse
 from pathlib import Path
 
 import pytest
 
+from agent.startup import origin
+from client import local_node
 from client.commands import rollout_watch
+from engine.settings import Settings
 from tests.unit.client.commands.scripted_daemon import run_scripted
 from tests.unit.client.commands.test_rollout_watch import NO_ROLLOUT, rollout
 from tests.unit.client.commands.test_rotate import status
@@ -60,3 +64,18 @@ def test_rotation_waits_only_on_request(tmp_path: Path, capsys) -> None:
     assert output.out == "key has a new version; it goes to web.\n"
     assert "The job migrate does not run again" in output.err
     assert run_scripted([rotated, status("rolled back")], *command, "--wait", level=OLD) == 1
+
+
+@pytest.mark.parametrize(("files", "stays_local"), [((), False), (("build",), True)])
+def test_command_stays_on_an_old_node_whose_daemon_is_down(
+    files, stays_local, tmp_path: Path, monkeypatch
+) -> None:
+    for name in files:
+        (tmp_path / name).touch()
+    monkeypatch.setattr(origin, "Settings", lambda: Settings(data_root=tmp_path))
+    monkeypatch.setattr(local_node.os, "geteuid", lambda: 0)
+    args, socket = argparse.Namespace(host=None), str(tmp_path / "skep.sock")
+
+    local_node.prefer_local_node(args, socket)
+
+    assert args.host == (f"unix://{socket}" if stays_local else None)

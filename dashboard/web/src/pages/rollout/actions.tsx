@@ -89,7 +89,7 @@ function VerbDialog({
   verb: RolloutVerb;
   text: VerbText;
 }) {
-  const { Service, NewRevision, Step } = rollout;
+  const { Service, NewRevision, Step, StateID } = rollout;
   // If two people promote at once, only one succeeds. An abort must work at any step.
   const guards = {
     ...(verb !== "retry" && { revision: NewRevision }),
@@ -102,6 +102,9 @@ function VerbDialog({
 
   async function run() {
     // A failure changes neither the revision nor the step, so the guards would not notice it.
+    if (advances && verb !== "retry" && StateID)
+      return post(withQuery(`${target}/${verb}`, { ...guards, state: StateID }));
+    // A cluster with a manager before 0.4.0 has no such condition.
     if (advances && !rollout.IsHalted) {
       const current = await get<RolloutStatus>(target);
       if (current.IsHalted || (hasFailed(current) && !overridesFailure))

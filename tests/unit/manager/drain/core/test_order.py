@@ -57,3 +57,10 @@ def test_volume_of_the_old_task_counts_too() -> None:
 def test_label_that_a_drain_cannot_follow_is_refused(service: ServiceSpec, message: str) -> None:
     with pytest.raises(InvalidSpec, match=message):
         check_order_label(service)
+
+
+def test_old_compatibility_level_starts_first_only_with_the_label() -> None:
+    labelled = replace(WEB, Labels={"skep.drain.order": "start-first"})
+
+    assert "0.2.0" in explain_stop_first(WEB, WEB.TaskTemplate, needs_label=True)
+    assert explain_stop_first(labelled, WEB.TaskTemplate, needs_label=True) == ""
