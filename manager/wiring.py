@@ -10,7 +10,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from api.access.control import AccessControl
-from api.access.redactor import Redactor
 from api.access.unrestricted import UNRESTRICTED
 from api.addresses import local_address
 from api.audit.recorder import DIRECTORY_NAME
@@ -253,7 +252,6 @@ def _wire(
         node_id=node_id,
         store=store,
         rights=UNRESTRICTED,
-        redactor=Redactor(UNRESTRICTED),
         members=status,
         issuer=issuer,
         external_issuer=CfsslIssuer(lambda: tls.credentials),

@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 from api.access.request import AccessRequest, OwnedObject
+from api.access.unrestricted import UNRESTRICTED
+from api.errors import NotFound
 from engine.containers.exec_instance import get_instance
 from engine.wiring import Engine
+
+_SHAREABLE_KINDS = ("image", "network", "volume")
 
 
 def find_owner(engine: Engine, request: AccessRequest) -> OwnedObject:
     """Return the object that a request's path names. Errors: NotFound, AmbiguousPrefix."""
+    if request.operation.action == "reveal" and request.operation.resource in _SHAREABLE_KINDS:
+        return _find_for_redactor(engine, request)
+    return _find_target(engine, request)
+
+
+def _find_target(engine: Engine, request: AccessRequest) -> OwnedObject:
     env, ref = engine.containers, request.target
     match request.operation.path.split("/")[1]:
         case "containers" if ref:
@@ -27,3 +37,27 @@ def find_owner(engine: Engine, request: AccessRequest) -> OwnedObject:
             return OwnedObject("", plugin.id, plugin.name if plugin.id.startswith(ref) else ref)
         case _:
             return OwnedObject("")
+
+
+def _find_for_redactor(engine: Engine, request: AccessRequest) -> OwnedObject:
+    """Return the owner of an image, a volume or a network in a response. Errors: NotFound."""
+    env, ref, kind = engine.containers, request.target, request.operation.resource
+    if kind == "image":
+        return _find_revealing_stack(engine, request)
+    record = env.volumes.store.find(ref) if kind == "volume" else env.networks.store.find(ref)
+    if record is None:
+        raise NotFound(f"this node does not know the owner of {ref}")
+    return OwnedObject(record.stack)
+
+
+def _find_revealing_stack(engine: Engine, request: AccessRequest) -> OwnedObject:
+    """Return a stack in which the user may reveal an image, which several scopes can have."""
+    from engine.images.access.views import restrict_images  # noqa: PLC0415 - off in most clusters
+
+    images, rights = engine.containers.images, request.rights
+    assert rights is not UNRESTRICTED
+    # A name can mean another image in each scope.
+    image_id = restrict_images(images, rights, "inspect").store.resolve(request.target).id
+    is_held = restrict_images(images, rights, "reveal").store.find(image_id) is not None
+    stacks = rights.list_granted_stacks("reveal", "image") if is_held else ()
+    return OwnedObject(min(stacks, default=""))

@@ -25,7 +25,7 @@ from api.access.unrestricted import UNRESTRICTED
 from api.errors import NotFound
 from api.filters import to_prune_filters
 from api.http.bodies import EmptyResponse, JsonResponse, body
-from api.http.lists import describe_list, parse_page, respond_with_page
+from api.http.lists import PageResponse, describe_list, parse_page
 from api.http.openapi import describe
 from api.http.principals import delegate_record, get_annotations, get_principal, get_rights
 from api.http.query import Form, Query
@@ -69,7 +69,7 @@ async def get_networks(env: Networks, query: Query, request: Request) -> Respons
         page = await select_page(by_id, lambda network: network.Id > wanted.after, wanted, _get_id)
     if get_api_version(request) < _LISTS_CONTAINERS_BEFORE:
         page = Page([await _with_containers(env, network) for network in page.items], page.cursor)
-    return await respond_with_page(page)
+    return PageResponse(page)
 
 
 @router.post("/networks/create")

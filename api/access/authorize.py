@@ -45,6 +45,7 @@ class RoleCheck:
             rights = self.index.sum_grants("", ())
         request.granted = UNRESTRICTED if rights.is_admin else rights
         if not rights.is_admin:
+            request.find_owner = self._find_owner
             self._check(request, rights)
 
     def is_authenticated(self, principal: Principal, now_s: float) -> bool:

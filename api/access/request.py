@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING
@@ -142,6 +143,7 @@ class AccessRequest(Struct):
     granted:     None until the access check has found the principal's rights. Read `rights`.
     expires_s:   when the principal's credential expires, in seconds since the epoch.
     is_revoked:  the request was cancelled because the principal lost its rights.
+    find_owner:  finds the owners of the objects in a restricted user's response.
     annotations: None unless the audit log records the request.
     """
 
@@ -156,6 +158,7 @@ class AccessRequest(Struct):
     expires_s: int | None = None
     is_revoked: bool = False
     annotations: AuditAnnotations | None = None
+    find_owner: Callable[[AccessRequest], OwnedObject] | None = None
 
     @property
     def rights(self) -> Rights | Unrestricted:

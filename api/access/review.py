@@ -23,7 +23,7 @@ from api.types.access_status import AccessDecision, WhoAmI
 _SHARED_KINDS = ("node", "cluster", "system")
 """No stack owns these, so a right in any scope suffices."""
 _KINDS_CHECKED_IN_ROUTES = {
-    "reveal": "service container config volume",
+    "reveal": "service container config volume network image",
     "update": "service",
     "use": "secret config network volume service claim",
     "watch": "stack service task secret config network volume image node access",

@@ -35,7 +35,7 @@ def expand_role(role: AccessRole) -> frozenset[Right]:
     """Return a role's rights, with those that they include.
 
     An update can scale or restart. An exec can read files, and `docker cp` reads a directory's
-    status before it copies into it.
+    status before it copies into it. An image's archive has its variables and its history.
     """
     rights = {
         right
@@ -46,4 +46,6 @@ def expand_role(role: AccessRole) -> frozenset[Right]:
     }
     if ("exec", "container") in rights:
         rights.add(("export", "container"))
+    if ("export", "image") in rights:
+        rights.add(("reveal", "image"))
     return frozenset(rights | {("control", kind) for verb, kind in rights if verb == "update"})

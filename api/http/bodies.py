@@ -6,7 +6,7 @@ import asyncio
 import inspect
 import json
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import cache
 from typing import Any, TypeVar
@@ -20,6 +20,7 @@ from api.errors import InvalidArgument, SkepError
 from api.go_json import build_normalizer
 from api.http.hijack import get_connection
 from api.http.principals import get_annotations
+from api.http.rendering import find_redactor
 from api.http.routing import Dependency, Depends, Endpoint, find_dependency
 from api.json_errors import describe_json_error
 from api.json_keys import KeyScanner, check_value_count, decode_if_canonical, strip_ports
@@ -229,15 +230,29 @@ _JSON_HEADERS = b"Content-Type: application/json\r\nContent-Length: %d\r\n"
 
 
 class JsonResponse(BufferedResponse):
-    """A response with a value of the API's types, encoded as JSON."""
+    """A response with a value of the API's types, encoded as JSON.
+
+    A restricted user gets the value as the classes of its fields allow.
+    """
 
     def __init__(self, value: Any, status: int = 200) -> None:
         content = _ENCODER.encode(value) + b"\n"
         super().__init__(status, _JSON_HEADERS % len(content), content)
+        self._value = value
+
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Coroutine[Any, Any, None]:
+        """Send the response."""
+        if (redactor := find_redactor(scope)) is not None:
+            self.body = _ENCODER.encode(redactor.render(self._value)) + b"\n"
+            self._header_lines = _JSON_HEADERS % len(self.body)
+        return super().__call__(scope, receive, send)
 
 
 class EncodedJsonResponse(BufferedResponse):
-    """A response with JSON that is already encoded, including the final newline."""
+    """A response with JSON that is already encoded, including the final newline.
+
+    Nothing is hidden in it, so it must have been rendered for its reader.
+    """
 
     def __init__(
         self, content: bytes, status: int = 200, headers: dict[str, str] | None = None

@@ -8,11 +8,13 @@ from typing import Any, Final
 
 import msgspec
 from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
 
 from api.http.bodies import EncodedJsonResponse, StreamResponse
 from api.http.held_response import MAX_HELD_BYTES
 from api.http.openapi import describe
 from api.http.query import Arguments
+from api.http.rendering import find_redactor
 from api.paging import Page, PageRequest, parse_page_request
 from process.time_slice import TimeSlice
 
@@ -34,10 +36,25 @@ def parse_page(query: Arguments, kind: str) -> PageRequest:
     return parse_page_request(kind, query.integer("limit"), query.text("continue"))
 
 
-async def respond_with_page(page: Page[Any]) -> Response:
-    """Return a JSON array. A long one is encoded while it is sent, and is never whole in memory."""
-    headers = {CURSOR_HEADER: page.cursor} if page.cursor else {}
-    chunks, time_slice = _encode_array(iter(page.items)), TimeSlice()
+class PageResponse(Response):
+    """A JSON array. A long one is encoded while it is sent, and is never whole in memory."""
+
+    def __init__(self, page: Page[Any]) -> None:
+        self.status_code, self.background = 200, None
+        self._page = page
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Send the items, as the classes of their fields allow for a restricted user."""
+        items = iter(self._page.items)
+        if (redactor := find_redactor(scope)) is not None:
+            items = map(redactor.render, items)
+        response = await _start_response(items, self._page.cursor)
+        await response(scope, receive, send)
+
+
+async def _start_response(items: Iterator[Any], cursor: str) -> Response:
+    headers = {CURSOR_HEADER: cursor} if cursor else {}
+    chunks, time_slice = _encode_array(items), TimeSlice()
     start = bytearray()
     for chunk in chunks:
         start += chunk

@@ -13,11 +13,10 @@ from msgspec.structs import replace
 
 from api.access.fields.rules import apply_rules
 from api.access.ownership import check_name
-from api.access.redaction import hide_credentials, hide_variables
 from api.access.rights import AdminRequired, Requirement, Rights
 from api.errors import PermissionDenied
 from api.types.access import Entitlement, Quota
-from api.types.containers import ContainerCreateRequest, ContainerInspectResponse, Mount
+from api.types.containers import ContainerCreateRequest
 from api.types.exec import ExecCreateRequest
 from api.types.networks import EndpointSettings, NetworkConnectRequest, NetworkDisconnectRequest
 from api.types.update import ContainerUpdateRequest
@@ -135,24 +134,6 @@ class ContainerGuard:
         """Check the container that leaves a network, and return the request with its id."""
         return replace(request, Container=self._resolve_for_update(request.Container).id)
 
-    def redact(self, response: ContainerInspectResponse) -> ContainerInspectResponse:
-        """Hide variables and credentials, unless the user has the right `reveal`."""
-        recent = self.env.live.recent_exits.find(response.Id)
-        record = recent.record if recent else self.env.store.get(response.Id)
-        if self.rights.allows("reveal", "container", record.stack):
-            return response
-        config, host_config = response.Config, response.HostConfig
-        log = host_config.LogConfig
-        return replace(
-            response,
-            Config=replace(config, Env=config.Env and hide_variables(config.Env)),
-            HostConfig=replace(
-                host_config,
-                LogConfig=replace(log, Config=hide_credentials(log.Config or {})),
-                Mounts=host_config.Mounts and [*map(_hide_volume_options, host_config.Mounts)],
-            ),
-        )
-
     def _resolve_for_update(self, ref: str) -> ContainerRecord:
         record = self.env.store.resolve(ref)
         self.rights.require("update", "container", record.stack, ref)
@@ -168,11 +149,3 @@ class ContainerGuard:
         if scope is not None and scope.Quota not in (None, Quota()):
             field = f"{purpose} in a scope with a quota"
             self.rights.require_entitlements(stack, [Requirement(field, Entitlement.NO_LIMITS)])
-
-
-def _hide_volume_options(mount: Mount) -> Mount:
-    volume = mount.VolumeOptions
-    if not (volume and volume.DriverConfig and volume.DriverConfig.Options):
-        return mount
-    driver = replace(volume.DriverConfig, Options=hide_credentials(volume.DriverConfig.Options))
-    return replace(mount, VolumeOptions=replace(volume, DriverConfig=driver))

@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
+from api.access.operation import Resource
+from api.access.redactor import render_owned
 from api.access.rights import Rights
+from api.types.events import EventMessage
 from engine.access.volumes import VolumeGuard
 from engine.builder.access.views import restrict_builds
 from engine.builder.env import BuildEnv
@@ -28,6 +31,14 @@ def may_watch(rights: Rights, event_type: str, owner: str) -> bool:
         return rights.allows_anywhere("watch", "cluster")
     kind = "build" if event_type == "builder" else event_type
     return ("watch", kind) in rights.get_permissions(owner).rights
+
+
+def present_event(rights: Rights, event: EventMessage, owner: str) -> EventMessage | None:
+    """Return an event as the user may see it, or None."""
+    if not may_watch(rights, event.Type, owner):
+        return None
+    kind = cast("Resource", "build" if event.Type == "builder" else event.Type)
+    return render_owned(event, rights, kind, [owner])
 
 
 def restrict_system(system: SystemEnv, build: BuildEnv, rights: Rights) -> SystemEnv:

@@ -5,19 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from msgspec import UNSET
-from msgspec.structs import replace
-
 from api.access.fields.mounts import list_volume_requirements
 from api.access.fields.references import check_unlisted
 from api.access.fields.rules import apply_rules
 from api.access.operation import Action
-from api.access.redaction import HIDDEN, hide_credentials
 from api.access.rights import MissingRight, Rights
 from api.types.volumes import Volume, VolumeCreateRequest
 from engine.access.core.fields import VOLUME_RULES
 from engine.access.names import choose_new_owner, is_visible
-from engine.core.volume import is_plugin
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
 
@@ -46,26 +41,16 @@ class VolumeGuard:
         self.rights.require("delete", "volume", record.stack, record.name)
 
     def present(self, volume: Volume, verb: Action) -> Volume:
-        """Return a volume as the user may see it."""
+        """Return a volume, if the user may see it."""
         for visible in self.select([volume], verb):
             return visible
         raise MissingRight(self.rights.user, verb, "volume", f"on {volume.Name}")
 
     def select(self, volumes: Iterable[Volume], verb: Action) -> list[Volume]:
-        """Return the volumes that the user may read, without credentials that are not theirs."""
+        """Return the volumes that the user may read."""
         selected = []
         for volume in volumes:
             record = self.env.store.find(volume.Name)
             if record and is_visible(self.rights, verb, "volume", record.name, record.stack):
-                is_revealed = self.rights.allows("reveal", "volume", record.stack)
-                selected.append(volume if is_revealed else _hide_credentials(volume))
+                selected.append(volume)
         return selected
-
-
-def _hide_credentials(volume: Volume) -> Volume:
-    """Hide credentials. Only a plugin knows which of its options and statuses have any."""
-    options = volume.Options or {}
-    hidden = (
-        dict.fromkeys(options, HIDDEN) if is_plugin(volume.Driver) else hide_credentials(options)
-    )
-    return replace(volume, Options=hidden or None, Status=UNSET)

@@ -18,8 +18,8 @@ _SUBSCRIBER_BACKLOG = 4096
 _SECOND_NS = 1_000_000_000
 
 
-EventCheck = Callable[[str, str], bool]
-"""Decides by an event's type and its object's owner whether a reader may see it."""
+EventCheck = Callable[[EventMessage, str], EventMessage | None]
+"""Takes an event and its object's owner. Returns the event as a reader may see it, or None."""
 
 
 class EventSubscription:
@@ -119,7 +119,8 @@ class EventBus:
         for subscription in [
             candidate
             for candidate, check in self._subscriptions.items()
-            if (check is None or check(kind, owner)) and not candidate.offer(message)
+            if (shown := message if check is None else check(message, owner)) is not None
+            and not candidate.offer(shown)
         ]:
             log.warning("events.listener_dropped", backlog=self._max_backlog)
             self.unsubscribe(subscription)
@@ -129,11 +130,11 @@ class EventBus:
     ) -> list[EventMessage]:
         """Return the retained events from `since_ns` to `until_ns`, inclusive, oldest first."""
         return [
-            message
+            shown
             for message, owner in self._history
             if (since_ns is None or message.timeNano >= since_ns)
             and (until_ns is None or message.timeNano <= until_ns)
-            and (check is None or check(message.Type, owner))
+            and (shown := message if check is None else check(message, owner)) is not None
         ]
 
     def subscribe(self, check: EventCheck | None = None) -> EventSubscription:

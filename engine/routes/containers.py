@@ -15,6 +15,7 @@ from api.errors import InvalidArgument
 from api.filters import to_prune_filters
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body, while_connected
 from api.http.query import Arguments, Form, Query
+from api.http.rendering import redact
 from api.http.routing import Router
 from api.labels import LabelScope, check_labels
 from api.types.containers import (
@@ -119,8 +120,6 @@ async def prune_containers(request: Request, query: Form, env: Containers) -> Re
 async def inspect_container(ref: str, request: Request, query: Query, env: Containers) -> Response:
     """Inspect a container. Returns 404 if it does not exist."""
     response = await inspect(env, ref, size=query.boolean("size"))
-    if guard := get_guard(request):
-        response = guard.redact(response)
     version = effective_version(get_api_version(request), request.headers.get("user-agent", ""))
     if version < _IMAGE_MANIFEST_SINCE:
         response = replace(response, ImageManifestDescriptor=UNSET)
@@ -201,7 +200,7 @@ async def wait_for_container(ref: str, request: Request, query: Form, env: Conta
     if get_api_version(request) < _WAIT_CONDITION_SINCE:
         # These clients assume that the container has exited once they receive the headers.
         return JsonResponse(await while_connected(request, wait(env, ref)()))
-    return StreamResponse(_stream_wait_result(wait(env, ref, query.text("condition"))))
+    return StreamResponse(_stream_wait_result(request, wait(env, ref, query.text("condition"))))
 
 
 @router.delete("/containers/{ref:path}")
@@ -223,6 +222,6 @@ def _parse_timeout(query: Arguments) -> int | None:
 
 
 async def _stream_wait_result(
-    respond: Callable[[], Awaitable[ContainerWaitResponse]],
+    request: Request, respond: Callable[[], Awaitable[ContainerWaitResponse]]
 ) -> AsyncIterator[bytes]:
-    yield msgspec.json.encode(await respond()) + b"\n"
+    yield msgspec.json.encode(redact(request.scope, await respond())) + b"\n"

@@ -55,9 +55,9 @@ def get_event_check(request: Request) -> EventCheck | None:
     """Return the check of the events that the user may see."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return None
-    from engine.access.system import may_watch
+    from engine.access.system import present_event
 
-    return partial(may_watch, rights)
+    return partial(present_event, rights)
 
 
 def restrict_system(request: Request, env: SystemEnv) -> SystemEnv:

@@ -76,7 +76,7 @@ async def get_images(request: Request, env: Images, query: Query) -> Response:
     manifests = query.boolean("manifests")
     if version >= _IDENTITY_SINCE and query.boolean("identity") and not manifests:
         raise InvalidArgument("identity requires manifests=1")
-    if not (filters or shared_size or manifests):
+    if not (filters or shared_size or manifests) and get_rights(request.scope) is UNRESTRICTED:
         return EncodedJsonResponse(get_cached_image_list(env, version))
     images = list_images(
         env,

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
-from api.access.redactor import Redactor
 from api.http.bodies import BufferedResponse, JsonResponse, StreamResponse
 from api.http.openapi import describe
-from api.http.principals import get_rights
 from api.http.query import Query
 from api.http.routing import Router
 from api.types.cluster_events import ContainerEventBatch
@@ -57,8 +54,6 @@ async def get_version(env: System) -> JsonResponse:
 async def get_info(request: Request, env: System) -> JsonResponse:
     """Describe the engine and its host."""
     response = await info(restrict_system(request, env))
-    swarm = Redactor(get_rights(request.scope)).hide(response.Swarm, "cluster", "")
-    response = replace(response, Swarm=swarm)
     if is_from_buildx(request):
         response = adapt_for_buildx(response)
     return JsonResponse(adapt_to_api_version(response, get_api_version(request)))

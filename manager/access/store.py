@@ -6,7 +6,6 @@ import dataclasses
 from typing import Any, Final, TypeVar
 
 from api.access.operation import Operation, Resource
-from api.access.redactor import Redactor
 from api.access.rights import Rights
 from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.errors import SkepError
@@ -38,7 +37,7 @@ def restrict_env(env: ClusterEnv, rights: Rights, operation: Operation) -> Clust
     since it must avoid their names and ports.
     """
     store = ScopedStore(env.store, rights, operation)
-    return dataclasses.replace(env, store=store, rights=rights, redactor=Redactor(rights))
+    return dataclasses.replace(env, store=store, rights=rights)
 
 
 class ScopedStore(CheckedStore):

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from api.access.redactor import Redactor
 from api.access.unrestricted import Unrestricted
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.gateway.core.monitor import RolloutMonitor
@@ -30,13 +29,12 @@ class ClusterEnv:
 
     `on_unlock_key_shown` is called before a client is shown the unlock key.
     The getters from `rollout_monitor` on return None except on the leader.
-    A restricted user's request has its own `store`, `rights` and `redactor`: see access/store.py.
+    A restricted user's request has its own `store` and `rights`: see access/store.py.
     """
 
     node_id: str
     store: Store
     rights: Rights | Unrestricted
-    redactor: Redactor
     members: RaftMembers
     issuer: Issuer
     external_issuer: ExternalIssuer

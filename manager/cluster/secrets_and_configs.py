@@ -13,7 +13,6 @@ from typing import Any, Generic, TypeAlias
 
 from msgspec.structs import replace
 
-from api.access.operation import Resource
 from api.access.unrestricted import UNRESTRICTED
 from api.cluster_errors import OnlyLabelsChange, UsedByServices
 from api.filters import Filters
@@ -27,7 +26,6 @@ from manager.cluster.object_filters import NameFilters
 from manager.cluster.paging import select_rows
 from manager.cluster.refs import resolve
 from manager.core.objects.config import Config
-from manager.core.objects.owners import get_owner
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.secret_labels import find_label_referrers
@@ -112,17 +110,12 @@ async def list_objects(
         )
 
     page = await select_rows(env.store.view(), kind.table, matches, request)
-    return page.render(lambda stored: _render(env, kind, stored))
+    return page.render(kind.to_api)
 
 
 async def inspect_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> ClusterObject:
     """Return an object. Errors: a NotFound subclass, AmbiguousRef."""
-    return _render(env, kind, resolve(kind.table, env.store.view().rows(kind.table), ref))
-
-
-def _render(env: ClusterEnv, kind: SecretOrConfigKind[T], stored: T) -> ClusterObject:
-    resource: Resource = "secret" if isinstance(stored, Secret) else "config"
-    return env.redactor.hide(kind.to_api(stored), resource, get_owner(stored))
+    return kind.to_api(resolve(kind.table, env.store.view().rows(kind.table), ref))
 
 
 async def update_object(

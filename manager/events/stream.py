@@ -90,7 +90,7 @@ class ClusterEventStream:
         tick_due_s, bookmark_due_s = clock.now_s() + _TICK_S, clock.now_s() + KEEPALIVE_S
         while follow or awaited:
             updates = await self._collect(awaited)
-            events = apply_updates(self._tracker, updates)
+            events = map(self._query.event_filter.render, apply_updates(self._tracker, updates))
             while chunk := _ENCODER.encode_lines(islice(events, _EVENTS_PER_CHUNK)):
                 yield chunk
                 await asyncio.sleep(0)

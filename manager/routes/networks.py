@@ -12,7 +12,7 @@ from starlette.responses import Response
 from api.access.request import OwnedObject
 from api.access.unrestricted import UNRESTRICTED
 from api.http.bodies import EmptyResponse, JsonResponse
-from api.http.lists import describe_list, parse_page, respond_with_page
+from api.http.lists import PageResponse, describe_list, parse_page
 from api.http.principals import get_access_request
 from api.types.networks import Network, NetworkCreateRequest
 from api.versions import get_api_version
@@ -32,7 +32,7 @@ _STATUS_SINCE = (1, 52)
 @router.get("/networks", openapi_extra=describe_list(Network))
 async def get_networks(env: Cluster, query: Query) -> Response:
     """List swarm-scoped networks."""
-    return await respond_with_page(await list_networks(env, parse_page(query, "network")))
+    return PageResponse(await list_networks(env, parse_page(query, "network")))
 
 
 @router.post("/networks/create")

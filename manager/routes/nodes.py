@@ -8,7 +8,7 @@ from fastapi import APIRouter
 from starlette.responses import Response
 
 from api.http.bodies import EmptyResponse, JsonResponse
-from api.http.lists import describe_list, parse_page, respond_with_page
+from api.http.lists import PageResponse, describe_list, parse_page
 from api.http.openapi import describe
 from api.types.nodes import DrainRequest, DrainStatus, Node, NodeSpec
 from manager.cluster.nodes.inspect import inspect_node
@@ -26,9 +26,7 @@ router = APIRouter()
 @router.get("/nodes", openapi_extra=describe_list(Node))
 async def get_nodes(env: Cluster, query: Query) -> Response:
     """List nodes."""
-    return await respond_with_page(
-        await list_nodes(env, query.filters(), parse_page(query, "node"))
-    )
+    return PageResponse(await list_nodes(env, query.filters(), parse_page(query, "node")))
 
 
 @router.get("/nodes/{ref}")

@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from api.errors import InvalidArgument
 from api.http.bodies import EmptyResponse, JsonResponse
-from api.http.lists import describe_list, parse_page, respond_with_page
+from api.http.lists import PageResponse, describe_list, parse_page
 from api.http.openapi import describe
 from api.http.principals import get_principal
 from api.label_log import check_and_log_labels
@@ -48,7 +48,7 @@ def _add_routes(kind: SecretOrConfigKind[Any], item_type: type[Any]) -> None:
     async def get_all(env: Cluster, query: Query) -> Response:
         """List the objects."""
         page = parse_page(query, resource)
-        return await respond_with_page(await list_objects(env, kind, query.filters(), page))
+        return PageResponse(await list_objects(env, kind, query.filters(), page))
 
     @router.post(f"{prefix}/create")
     async def post(env: Cluster, request: Request, spec: Any = spec_body) -> JsonResponse:

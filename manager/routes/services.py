@@ -10,7 +10,7 @@ from starlette.responses import Response
 
 from api.errors import InvalidArgument
 from api.http.bodies import EmptyResponse, JsonResponse, get_header
-from api.http.lists import describe_list, parse_page, respond_with_page
+from api.http.lists import PageResponse, describe_list, parse_page
 from api.http.openapi import describe
 from api.http.principals import get_principal
 from api.http.query import Arguments
@@ -37,9 +37,7 @@ async def get_services(env: Cluster, query: Query, request: Request) -> Response
     """List services."""
     with_status = get_api_version(request) >= STATUS_SINCE and query.strict_boolean("status")
     page = parse_page(query, "service")
-    return await respond_with_page(
-        await list_services(env, query.filters(), page, with_status=with_status)
-    )
+    return PageResponse(await list_services(env, query.filters(), page, with_status=with_status))
 
 
 @router.post("/services/create")

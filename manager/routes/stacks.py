@@ -66,7 +66,7 @@ async def get_stack_diff(name: str, env: Cluster, query: Query, request: Request
 async def post_stack_plan(name: str, env: Cluster, deploy: _DeployBody) -> JsonResponse:
     """Show the changes and faults of a deploy, without changing anything."""
     _check_name(name, deploy)
-    return JsonResponse(env.redactor.hide(await plan_stack(env, deploy), "service", name))
+    return JsonResponse(await plan_stack(env, deploy))
 
 
 @router.post("/stacks/{name}/deploy", openapi_extra=describe(StackDeployResponse))
@@ -76,7 +76,7 @@ async def post_stack_deploy(
     """Start a deploy: 400 with all faults if there are any, 409 during another deploy."""
     _check_name(name, deploy)
     response = await deploy_stack(env, deploy, get_principal(request.scope))
-    return JsonResponse(env.redactor.hide(response, "service", name))
+    return JsonResponse(response)
 
 
 @router.post("/stacks/{name}/rollback", openapi_extra=describe(StackDeployResponse))
@@ -85,7 +85,7 @@ async def post_stack_rollback(
 ) -> JsonResponse:
     """Deploy an earlier revision again, or undo the deploy in progress."""
     response = await roll_back_stack(env, name, rollback, get_principal(request.scope))
-    return JsonResponse(env.redactor.hide(response, "service", name))
+    return JsonResponse(response)
 
 
 def _check_name(name: str, deploy: StackDeployRequest) -> None:

@@ -6,7 +6,7 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 
 from api.http.bodies import JsonResponse
-from api.http.lists import describe_list, parse_page, respond_with_page
+from api.http.lists import PageResponse, describe_list, parse_page
 from api.types.tasks import Task
 from manager.cluster.tasks.list import inspect_task, list_tasks
 from manager.routes.arguments import Query
@@ -23,9 +23,7 @@ async def get_tasks(request: Request, env: Cluster, query: Query) -> Response:
     """
     is_traefik = request.headers.get("user-agent", "").startswith("Traefik")
     page = parse_page(query, "task")
-    return await respond_with_page(
-        await list_tasks(env, query.filters(), page, only_serving=is_traefik)
-    )
+    return PageResponse(await list_tasks(env, query.filters(), page, only_serving=is_traefik))
 
 
 @router.get("/tasks/{ref}")

@@ -5,7 +5,6 @@ from __future__ import annotations
 from api.types.revisions import RevisionDiff
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
-from manager.core.objects.owners import get_owner
 from manager.core.revisions import revisions_of
 from manager.stacks.core.revision_diff import diff_revisions
 from manager.stacks.status import require_revisions
@@ -18,8 +17,7 @@ def compare_stack_revisions(env: ClusterEnv, stack: str, old: int, new: int) -> 
         for revision in require_revisions(env.store.view(), stack)
         if revision.snapshot.services
     }
-    diff = diff_revisions(f"stack {stack}", revisions, old, new)
-    return env.redactor.hide(diff, "service", stack)
+    return diff_revisions(f"stack {stack}", revisions, old, new)
 
 
 def compare_service_revisions(env: ClusterEnv, ref: str, old: int, new: int) -> RevisionDiff:
@@ -28,5 +26,4 @@ def compare_service_revisions(env: ClusterEnv, ref: str, old: int, new: int) -> 
     service = resolve_service(view.services, ref)
     name = service.spec.Name
     revisions = {r.number: {name: r.spec} for r in revisions_of(view, service.id)}
-    diff = diff_revisions(f"service {name}", revisions, old, new)
-    return env.redactor.hide(diff, "service", get_owner(service))
+    return diff_revisions(f"service {name}", revisions, old, new)

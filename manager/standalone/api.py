@@ -18,14 +18,12 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from api.access.control import ALLOW_ALL, AccessControl
 from api.access.operation import Server
-from api.access.redactor import Redactor
 from api.access.route_index import get_prefix
 from api.access.table import OPERATIONS, find_operation
 from api.errors import SkepError, Unavailable, Unsupported
 from api.http.app import Api
 from api.http.bodies import BufferedResponse, JsonResponse
 from api.http.fastapi_app import FastApiApp
-from api.http.principals import get_rights
 from api.types.swarm import SwarmInfo
 from api.types.system import (
     ComponentVersion,
@@ -107,10 +105,8 @@ class DockerApiApp:
             return JsonResponse(_build_version())
 
         @router.get("/info")
-        async def info(request: Request) -> JsonResponse:
-            redactor = Redactor(get_rights(request.scope))
-            swarm = redactor.hide(await self._get_swarm_info(), "cluster", "")
-            return JsonResponse(_build_info(swarm))
+        async def info() -> JsonResponse:
+            return JsonResponse(_build_info(await self._get_swarm_info()))
 
         @router.api_route("/{rest:path}", methods=["GET", "HEAD", "POST", "PUT", "DELETE"])
         async def refuse(rest: str) -> JsonResponse:

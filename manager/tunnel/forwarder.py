@@ -14,12 +14,12 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from api.access.control import AccessControl
 from api.access.operation import Operation, Transfer
-from api.access.redactor import Redactor
 from api.access.table import find_operation
 from api.errors import Conflict, NoSuchContainer, SkepError, Unavailable
 from api.http.access_middleware import AccessMiddleware
-from api.http.bodies import EncodedJsonResponse, JsonResponse, while_connected
-from api.http.principals import delegate_record, get_access_request, get_rights
+from api.http.bodies import EncodedJsonResponse, while_connected
+from api.http.principals import delegate_record, get_access_request
+from api.http.rendering import redact
 from api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
 from api.types.nodes import NodeState
 from manager.cluster.tasks.render import to_api
@@ -124,10 +124,10 @@ class TunnelForwarder:
             raise NoSuchContainer(task.id)
         # Go ignores the case of keys, and takes the last: the Docker CLI sees the task's `ID`.
         fields = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
-        rendered = to_api(task, self._get_view(), Redactor(get_rights(request.scope)))
+        rendered = redact(request.scope, to_api(task, self._get_view()))
         for name, value in msgspec.to_builtins(rendered).items():
             fields.setdefault(name, value)
-        return JsonResponse(fields)
+        return EncodedJsonResponse(msgspec.json.encode(fields) + b"\n")
 
     async def _open(self, request: Request, task: Task, head: RequestHead) -> TunnelStream:
         """Open a stream to a task's node. Errors: Unavailable, Conflict."""

@@ -9,7 +9,6 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from api.access.redactor import Redactor
 from api.access.unrestricted import UNRESTRICTED
 from api.types.nodes import NodeDescription, NodeRole, NodeSpec, NodeState, NodeStatus
 from api.types.swarm import SwarmInitRequest
@@ -74,7 +73,6 @@ class SmallCluster:
             node_id="m1",
             store=self.store,
             rights=UNRESTRICTED,
-            redactor=Redactor(UNRESTRICTED),
             members=self.members,
             issuer=self.issuer,
             external_issuer=CfsslIssuer(lambda: None),

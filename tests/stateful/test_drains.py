@@ -8,8 +8,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.access.redactor import Redactor
-from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.containers import Mount
@@ -329,10 +327,7 @@ def test_blocked_update_says_so_until_it_stops_first(
     message = cluster.service().update_status.Message
     (error,) = filter(
         None,
-        (
-            to_api(task, cluster.view, Redactor(UNRESTRICTED)).Status.Err
-            for task in cluster.view.tasks
-        ),
+        (to_api(task, cluster.view).Status.Err for task in cluster.view.tasks),
     )
     cluster.update(replace(cluster.service().spec, UpdateConfig=UpdateConfig(Parallelism=1)))
     cluster.wait(15)

@@ -8,6 +8,8 @@ from functools import partial
 from pathlib import Path
 from weakref import WeakValueDictionary
 
+from api.access.request import AccessRequest
+from api.access.unrestricted import UNRESTRICTED
 from api.http.hijack import Duplex
 from engine.builder.build import release_result
 from engine.builder.buildkit.bridge_service import BridgeService
@@ -61,6 +63,7 @@ class BuildKitServer:
                     await state.sessions.serve(SessionTunnel(call), call.headers, peer.check)
                     return
                 call.access = request
+                _restrict_responses(call, request)
                 env = peer.restrict(self._env, request)
                 if (builds := _ensure_builds(env, state)) not in tracked:
                     tracked.add(builds)
@@ -103,3 +106,14 @@ def _ensure_builds(env: BuildEnv, state: _UserState) -> BuildRegistry:
     if env.namespace not in state.builds:
         state.builds[env.namespace] = BuildRegistry(partial(release_result, env))
     return state.builds[env.namespace]
+
+
+def _restrict_responses(call: Call, request: AccessRequest | None) -> None:
+    """Hide fields from a restricted reader. Other calls return what their own right allows."""
+    if request is None or (rights := request.rights) is UNRESTRICTED:
+        return
+    if request.operation.action in ("list", "inspect", "watch", "delete"):
+        from api.access.redactor import Redactor  # noqa: PLC0415 - off in most clusters
+        from engine.builder.access.responses import render_message  # noqa: PLC0415 - as above
+
+        call.render = partial(render_message, clearance=Redactor(request, rights).clearance)

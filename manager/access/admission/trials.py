@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.access.redaction import hide_values
+from api.access.redactor import hide_values
 from api.access.rights import Rights
 from api.ids import new_object_id
 from api.types.contents import Cause

@@ -6,14 +6,12 @@ from api.types.services import Service
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.services.render import to_api
-from manager.core.objects.owners import get_owner
 
 
 async def inspect_service(env: ClusterEnv, ref: str, *, insert_defaults: bool) -> Service:
     """Return the service with this id, name or id prefix. Errors: NoSuchService, AmbiguousRef."""
     view = env.store.view()
     service = resolve_service(view.services, ref)
-    rendered = to_api(
+    return to_api(
         service, view.unfiltered.networks, env.store.now_ns(), insert_defaults=insert_defaults
     )
-    return env.redactor.hide(rendered, "service", get_owner(service))

@@ -13,7 +13,6 @@ from manager.cluster.env import ClusterEnv
 from manager.cluster.object_filters import NameFilters
 from manager.cluster.paging import select_rows
 from manager.cluster.services.render import compute_service_status, to_api
-from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service as StoredService
 from manager.core.store.query import View
 from manager.core.store.tables import SERVICES
@@ -47,10 +46,7 @@ async def list_services(
     statuses = await _compute_statuses(view, page.items) if with_status else {}
 
     def render(service: StoredService) -> Service:
-        rendered = to_api(
-            service, view.unfiltered.networks, now_ns, status=statuses.get(service.id)
-        )
-        return env.redactor.hide(rendered, "service", get_owner(service))
+        return to_api(service, view.unfiltered.networks, now_ns, status=statuses.get(service.id))
 
     return page.render(render)
 

@@ -17,7 +17,6 @@ from manager.cluster.services.update import (
     manual_rollback_status,
     with_new_spec,
 )
-from manager.core.objects.owners import get_owner
 from manager.core.objects.revision import Revision
 from manager.core.objects.service import Service
 from manager.core.revisions import record_revision, revisions_of
@@ -48,7 +47,7 @@ async def list_revisions(env: ClusterEnv, ref: str) -> list[ServiceRevision]:
     """Return the revisions of a service, newest first. Errors: NoSuchService."""
     view = env.store.view()
     service = resolve_service(view.services, ref)
-    return env.redactor.hide(_render_revisions(view, service), "service", get_owner(service))
+    return _render_revisions(view, service)
 
 
 def _render_revisions(view: View, service: Service) -> list[ServiceRevision]:

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from msgspec import UNSET, UnsetType
-from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED
 from api.swarm_errors import NoLeader
-from api.types.swarm import ClusterInfo, JoinTokens, PeerNode, Swarm, SwarmInfo
+from api.types.swarm import ClusterInfo, PeerNode, Swarm, SwarmInfo
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.cluster.swarm.render import to_info, to_swarm
@@ -21,14 +19,8 @@ TWO_MANAGERS_WARNING = (
 
 
 async def inspect_swarm(env: ClusterEnv) -> Swarm:
-    """Return the swarm. Only administrators get its join tokens."""
-    swarm = to_swarm(get_cluster(env.store.view().clusters))
-    if env.rights is UNRESTRICTED:
-        return swarm
-    from api.access.redaction import HIDDEN  # noqa: PLC0415 - off in most clusters
-
-    tokens = JoinTokens(Worker=HIDDEN, Manager=HIDDEN)
-    return env.redactor.hide(replace(swarm, JoinTokens=tokens), "cluster", "")
+    """Return the swarm, with its join tokens."""
+    return to_swarm(get_cluster(env.store.view().clusters))
 
 
 async def describe_swarm(env: ClusterEnv, *, has_leader: bool = True) -> SwarmInfo:
@@ -54,6 +46,6 @@ async def describe_swarm(env: ClusterEnv, *, has_leader: bool = True) -> SwarmIn
         ],
         Nodes=len(view.nodes),
         Managers=len(managers),
-        Cluster=env.redactor.hide(cluster, "cluster", ""),
+        Cluster=cluster,
         Warnings=warnings or UNSET,
     )

@@ -42,7 +42,7 @@ async def list_tasks(
     if filters.get("_up-to-date"):
         # The Docker CLI follows an update by this filter, and must wait for the reloads too.
         page = page.render(lambda task: _as_starting(task) if is_reloading(task) else task)
-    return page.render(lambda task: to_api(task, view, env.redactor))
+    return page.render(lambda task: to_api(task, view))
 
 
 def _as_starting(task: StoredTask) -> StoredTask:
@@ -52,4 +52,4 @@ def _as_starting(task: StoredTask) -> StoredTask:
 async def inspect_task(env: ClusterEnv, ref: str) -> Task:
     """Return the task with this id, full name or id prefix. Errors: NoSuchTask, AmbiguousRef."""
     view = env.store.view()
-    return to_api(resolve_task(view.tasks, ref), view, env.redactor)
+    return to_api(resolve_task(view.tasks, ref), view)

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.access.redactor import Redactor
 from api.types.cluster_networks import NetworkAttachment
 from api.types.objects import ObjectVersion
 from api.types.tasks import Task, TaskState, TaskStatus
 from manager.core.allocator.networks import is_address_visible
 from manager.core.cluster_network import find_network, network_to_api
-from manager.core.objects.owners import get_owner
 from manager.core.objects.task import Task as StoredTask
 from manager.core.orchestrator.updater import get_blocked_reason
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
@@ -20,14 +18,14 @@ from manager.secrets.vault.core.status import describe_task_problem
 from process.times import to_api_time
 
 
-def to_api(task: StoredTask, view: View, redactor: Redactor) -> Task:
+def to_api(task: StoredTask, view: View) -> Task:
     """Return a task in its API form; its networks are looked up in `view`."""
     return Task(
         ID=task.id,
         Version=ObjectVersion(Index=task.meta.version_index),
         CreatedAt=to_api_time(task.meta.created_ns),
         UpdatedAt=to_api_time(task.meta.updated_ns),
-        Spec=redactor.hide(task.spec, "service", get_owner(view.services.get(task.service_id))),
+        Spec=task.spec,
         ServiceID=task.service_id,
         Slot=task.api_slot,
         NodeID=task.node_id,

@@ -74,6 +74,20 @@ class EventFilter:
             and (self._rights is UNRESTRICTED or _may_watch(self._rights, event))
         )
 
+    def render(self, event: ClusterEvent) -> ClusterEvent:
+        """Return an event as the reader may see it."""
+        if self._rights is UNRESTRICTED:
+            return event
+        from api.access.redactor import render_owned  # noqa: PLC0415 - off in most clusters
+
+        if event.Type != "container":
+            return render_owned(event, self._rights, "service", [event.Stack])
+        # Its node has done the same, unless it runs an older release. Only it knows the owner.
+        watched = self._rights.list_granted_stacks("watch", "container")
+        return render_owned(
+            event, self._rights, "container", [event.Stack] if event.Stack else watched
+        )
+
     def _allows(self, key: str, *candidates: str) -> bool:
         values = self._values.get(key)
         return not values or not values.isdisjoint(candidates)

@@ -190,6 +190,18 @@ class UserClient:
         """Send a request with the user's certificate; return the status and the decoded body."""
         return request_over_tls(host or self.manager, method, target, body, tls_dir=self.tls_dir)
 
+    def read(self, method: str, target: str) -> tuple[int, str]:
+        """Return the status and the text of a response, which may be a stream that ends."""
+        context = ssl.create_default_context(cafile=get_ca_file(self.manager))
+        context.load_cert_chain(self.tls_dir / "cert.pem", self.tls_dir / "key.pem")
+        address = self.manager.address
+        with closing(http.client.HTTPConnection(address, TLS_PORT)) as connection:
+            stream = connect(self.manager, TLS_PORT)
+            connection.sock = context.wrap_socket(stream, server_hostname=address)
+            connection.request(method, target)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
 
 def _exchange(
     connection: http.client.HTTPConnection,

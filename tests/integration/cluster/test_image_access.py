@@ -13,6 +13,12 @@ from api.types.access import AccessPolicy, AccessScope, Entitlement, Grant
 from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.integration.cluster.access import UserClient, apply_policy, call_as_root, log_in
 from tests.integration.cluster.lan_registry import run_lan_registry
+from tests.integration.cluster.markers import (
+    MARKER,
+    SECRET_NAME,
+    create_marked_objects,
+    read_everything,
+)
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
 from tests.integration.node.node import wait_until
 from tests.integration.node.registry import BINARY, htpasswd_auth
@@ -282,3 +288,24 @@ def test_scope_sees_the_events_of_its_untrusted_images(swarm, users, registry):
         assert list_events(users.blog) == ""
     finally:
         call_as_root(swarm[0], "DELETE", "/cluster/trust")
+
+
+def test_no_response_to_a_viewer_has_a_marker_of_the_scope(users, tmp_path):
+    refs = create_marked_objects(users.shop, tmp_path)
+
+    for_deployer = read_everything(users.shop, refs)
+    for_viewer = read_everything(users.viewer, refs)
+
+    leaks = {
+        name: re.findall(f".{{0,80}}(?:{MARKER}|{SECRET_NAME})", text)[:3]
+        for name, text in for_viewer.items()
+        if MARKER in text or SECRET_NAME in text
+    }
+    assert leaks == {}
+    assert SECRET_NAME in for_deployer["ClusterOverview"]
+    assert {name for name, text in for_deployer.items() if MARKER in text} >= {
+        *("ContainerChanges", "ContainerInspect", "ContainerList", "ContainerTop", "ExecInspect"),
+        *("ImageHistory", "ImageInspect", "ImageList", "NetworkList", "VolumeList", "ConfigList"),
+        *("ServiceDiff", "ServiceList", "RevisionList", "TaskList", "SystemDataUsage"),
+        *("SystemEvents", "ClusterEventStream", "buildx du", "buildx history inspect"),
+    }

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from google.protobuf.message import Message
+
 from api.access.request import AccessRequest
 from api.errors import InvalidArgument, SkepError, Unavailable
 from engine.builder.buildkit.http2.messages import MessageReader, pack_message
@@ -20,6 +22,10 @@ MESSAGE_LIMIT_BYTES = 16 << 20
 Headers = Sequence[tuple[str, str]]
 
 
+def _keep(message: Message) -> Message:
+    return message
+
+
 class Call:
     """A gRPC call, on the client or the server side. `headers` are the request headers.
 
@@ -32,6 +38,8 @@ class Call:
         self.stream_id = stream_id
         self.headers = headers
         self.access: AccessRequest | None = None
+        self.render: Callable[[Message], Message] = _keep
+        """Returns a response as the caller may see it."""
         self.unsent = bytearray()
         self.end_stream: Callable[[], None] | None = None
         self._reader = MessageReader(MESSAGE_LIMIT_BYTES)

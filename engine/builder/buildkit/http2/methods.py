@@ -22,7 +22,7 @@ def unary_handler(
 
     async def handle(call: Call) -> None:
         request = _decode_request(request_type, await call.receive_one())
-        call.send_nowait((await method(request, call)).SerializeToString())
+        call.send_nowait(call.render(await method(request, call)).SerializeToString())
 
     return handle
 
@@ -36,7 +36,7 @@ def server_streaming_handler(
         request = _decode_request(request_type, await call.receive_one())
         async with aclosing(method(request, call)) as messages:
             async for message in messages:
-                await call.send(message.SerializeToString())
+                await call.send(call.render(message).SerializeToString())
 
     return handle
 

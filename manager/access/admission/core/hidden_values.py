@@ -9,12 +9,9 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.access.redaction import (
-    HIDDEN,
-    MAPS_WITH_CREDENTIALS,
-    VARIABLE_FIELDS,
-    hide_variables,
-)
+from api.access.field_plans import find_field_class
+from api.access.redaction import HIDDEN, hide_variables
+from api.access.visibility import PUBLIC, VARIABLES
 from api.errors import InvalidArgument
 from api.types.services import ServiceSpec
 
@@ -37,9 +34,10 @@ def _restore(sent: Any, stored: Any) -> Any:
     fields: dict[str, object] = {}
     for name in sent.__struct_fields__:
         value, original = getattr(sent, name), getattr(stored, name, None)
-        if (type(sent), name) in VARIABLE_FIELDS:
+        field_class = find_field_class(type(sent), name)
+        if field_class is VARIABLES:
             fields[name] = _restore_variables(value, original or [])
-        elif name in MAPS_WITH_CREDENTIALS and isinstance(value, dict):
+        elif field_class is not PUBLIC and isinstance(value, dict):
             fields[name] = _restore_credentials(value, original or {})
         else:
             fields[name] = _restore(value, original)

@@ -128,3 +128,16 @@ async def test_containers_run_only_on_the_scopes_nodes(api):
 
     assert "'nodes' and 'managers'" in await api.refuse_container("erin")
     assert "'nodes' and 'managers'" in await api.refuse("erin", "POST /containers/app/start")
+
+
+async def test_viewer_gets_no_credentials_in_labels_and_no_commands_of_execs(api):
+    labels = {"db.password": "s3cret", "traefik.http.middlewares.a.token": "kept"}
+    await api.run("alice", "web-db", Labels=labels)
+    exec_id = (await api.call("alice", "POST /containers/web-db/exec", {"Cmd": ["x", "s3cret"]}))[
+        "Id"
+    ]
+
+    for path in ("/containers/json", "/containers/web-db/json", f"/exec/{exec_id}/json"):
+        assert "s3cret" in str(await api.call("alice", f"GET {path}")), path
+        assert "s3cret" not in str(await api.call("vera", f"GET {path}")), path
+    assert "kept" in str(await api.call("vera", "GET /containers/json"))

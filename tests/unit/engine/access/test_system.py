@@ -2,12 +2,12 @@
 
 from functools import partial
 
-from engine.access.system import may_watch
+from engine.access.system import present_event
 from engine.events.batches import read_batch
 from tests.fakes.access import build_rights
 from tests.fakes.node_api import POLICY
 
-VERA_MAY_WATCH = partial(may_watch, build_rights(POLICY, "unix:vera"))
+PRESENT_TO_VERA = partial(present_event, build_rights(POLICY, "unix:vera"))
 
 
 async def run_containers(api):
@@ -16,7 +16,7 @@ async def run_containers(api):
 
 
 async def test_past_and_live_events_are_those_of_the_users_scopes(api):
-    subscription = api.env.events.subscribe(VERA_MAY_WATCH)
+    subscription = api.env.events.subscribe(PRESENT_TO_VERA)
     await run_containers(api)
     api.env.events.publish("daemon", "reload", "engine", {})
     api.env.events.publish("service", "create", "id", {"name": "shop_db"}, "shop", scope="swarm")
@@ -37,7 +37,7 @@ async def test_past_and_live_events_are_those_of_the_users_scopes(api):
 async def test_batches_for_managers_are_filtered(api):
     await run_containers(api)
 
-    batch = read_batch(api.env.events, 0, include_execs=True, check=VERA_MAY_WATCH)
+    batch = read_batch(api.env.events, 0, include_execs=True, check=PRESENT_TO_VERA)
 
     assert {event.Actor.Attributes["name"] for event in batch.Events} == {"app"}
 

@@ -286,3 +286,16 @@ async def test_own_version_of_a_foreign_name_gives_no_access_to_it(app: ScopedAp
     response = await app.send("deployer", "POST", "/secrets/private.1/plan", {"Data": DATA})
 
     assert response.status == 403
+
+
+async def test_user_with_two_roles_sees_only_the_values_of_the_deployed_scope(
+    app: ScopedApp,
+) -> None:
+    grant = Grant(User="unix:auditor", Role="deployer", Scope="web")
+    await app.request("boss", "POST", "/cluster/access/grants/create", grant)
+
+    for path in ("/services", "/tasks"):
+        texts = map(json.dumps, await app.request("auditor", "GET", path))
+        assert sorted(PASSWORD in text for text in texts) == [False, False, True], path
+    configs = await app.request("auditor", "GET", "/configs")
+    assert [config["Spec"]["Name"] for config in configs if "Data" in config["Spec"]] == ["web_x"]

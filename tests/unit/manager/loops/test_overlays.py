@@ -12,8 +12,6 @@ from secrets import token_bytes
 import pytest
 from msgspec.structs import replace
 
-from api.access.redactor import Redactor
-from api.access.unrestricted import UNRESTRICTED
 from api.addresses import AddressOutside
 from api.cluster_errors import FailedPrecondition
 from api.errors import SkepError
@@ -237,9 +235,7 @@ async def test_api_shows_one_address_on_ingress_and_counts_all() -> None:
         members = harness.views[task.node_id].networks[network.id][0]
 
         service = await inspect_service(env, service_id, insert_defaults=False)
-        (attachment,) = task_to_api(
-            task, harness.cluster.store.view(), Redactor(UNRESTRICTED)
-        ).NetworksAttachments
+        (attachment,) = task_to_api(task, harness.cluster.store.view()).NetworksAttachments
         status = (await inspect_network(env, "ingress", is_verbose=False)).Status
 
         assert [":" in vip.Addr for vip in service.Endpoint.VirtualIPs] == [False]

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from api.access.redaction import hide_values
+from api.access.redactor import hide_values
 from api.errors import InvalidArgument
 from api.types.services import ServiceSpec
 from manager.access.admission.core.hidden_values import restore_values

@@ -10,8 +10,6 @@ import pytest
 from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
-from api.access.redactor import Redactor
-from api.access.unrestricted import UNRESTRICTED
 from api.types.services import UpdateConfig
 from api.types.tasks import TaskSpec, TaskState
 from manager.cluster.secrets import SECRET
@@ -45,7 +43,7 @@ def list_running(cluster: Cluster) -> list[tuple[str, dict[str, int], str]]:
         (
             task.id,
             read_values(view, task.spec),
-            to_api(task, view, Redactor(UNRESTRICTED)).Status.Err,
+            to_api(task, view).Status.Err,
         )
         for task in view.tasks
         if task.status.State is TaskState.RUNNING

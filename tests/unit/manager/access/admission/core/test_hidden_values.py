@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from api.access.redaction import HIDDEN, hide_values
+from api.access.redaction import HIDDEN
+from api.access.redactor import hide_values
 from api.types.services import ServiceSpec
 from manager.access.admission.core.hidden_values import UnknownHiddenValue, restore_values
 

@@ -8,8 +8,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from api.access.redactor import Redactor
-from api.access.unrestricted import UNRESTRICTED
 from api.change_mode import MODE_LABEL
 from api.filters import Filters
 from api.types.assignments import AssignedSecret
@@ -240,7 +238,7 @@ async def test_failure_pauses_after_the_first_batch(
     await web.wait_for(UpdateState.PAUSED)
     assert web.message.endswith(f"{first.id}: {reason}")
     view = web.cluster.store.view()
-    assert to_api(view.tasks.require(first.id), view, Redactor(UNRESTRICTED)).Status.Err == reason
+    assert to_api(view.tasks.require(first.id), view).Status.Err == reason
     await web.run_for(6)
     assert (web.ids[1:], web.numbers[1:]) == (web.first_ids[1:], [0, 0])
 

@@ -1,0 +1,88 @@
+"""The classes of visibility of the fields in BuildKit's responses, as in `response_fields.py`.
+
+A build's log shows its arguments, its steps and its errors, so they all need the right `logs`.
+A field without a class is left out, and a test fails for it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final, TypeVar
+
+from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.message import Message
+
+from api.access.redaction import HIDDEN
+from api.access.visibility import ADMIN, LOGS, FieldClass, Visibility, classify
+
+M = TypeVar("M", bound=Message)
+
+_PUBLIC_KEYS: Final = frozenset(
+    {"filename", "target", "platform", "name", "image.name"}
+    | {"containerimage.digest", "containerimage.config.digest"}
+)
+# Clients parse the values of the other attributes, and would report a substitute as an error.
+_TEXT_PREFIXES: Final = ("build-arg:", "label:", "context")
+
+
+def _hide_attributes(attributes: Mapping[str, str], _: object) -> dict[str, str]:
+    return {
+        key: value if key in _PUBLIC_KEYS else HIDDEN
+        for key, value in attributes.items()
+        if key in _PUBLIC_KEYS or key.startswith(_TEXT_PREFIXES)
+    }
+
+
+_ATTRIBUTES: Final = FieldClass(Visibility.LOGS, _hide_attributes)
+
+FIELD_CLASSES: Final[Mapping[str, Mapping[str, FieldClass]]] = {
+    "Any": classify("type_url", value=LOGS),
+    "BuildHistoryRecord": classify(
+        "Ref Frontend Results", FrontendAttrs=_ATTRIBUTES, ExporterResponse=_ATTRIBUTES
+    ),
+    "BuildkitVersion": classify("package version revision dockerfileVersion"),
+    "Descriptor": classify("media_type digest annotations"),
+    "Exporter": classify("Type", Attrs=_ATTRIBUTES),
+    "Info": classify("digest"),
+    "Platform": classify("Architecture OS Variant OSVersion OSFeatures"),
+    "Status": classify(message=LOGS),
+    "UsageRecord": classify("ID RecordType Parents", Description=LOGS),
+    "WorkerRecord": classify("ID Labels"),
+}
+
+
+def has_text(field: FieldDescriptor) -> bool:
+    """Return whether a field can hold text, other than in the fields of a nested message."""
+    return field.type in (field.TYPE_STRING, field.TYPE_BYTES) or _is_map(field)
+
+
+def render_message(message: M, clearance: frozenset[Visibility]) -> M:
+    """Return a copy of a response, as a reader with a clearance may see it."""
+    rendered = type(message)()
+    rendered.CopyFrom(message)
+    _hide_fields(rendered, clearance)
+    return rendered
+
+
+def _hide_fields(message: Message, clearance: frozenset[Visibility]) -> None:
+    classes = FIELD_CLASSES.get(message.DESCRIPTOR.name, {})
+    for field, value in message.ListFields():
+        field_class = classes.get(field.name, ADMIN)
+        if has_text(field) and field_class.visibility not in clearance:
+            _replace(
+                message, field, field_class.mask(dict(value) if _is_map(field) else value, None)
+            )
+        elif field.message_type is not None:
+            is_single = isinstance(value, Message)
+            for item in [value] if is_single else value.values() if _is_map(field) else value:
+                if isinstance(item, Message):
+                    _hide_fields(item, clearance)
+
+
+def _replace(message: Message, field: FieldDescriptor, value: Any) -> None:
+    message.ClearField(field.name)
+    message.MergeFrom(type(message)(**{field.name: value}))
+
+
+def _is_map(field: FieldDescriptor) -> bool:
+    return field.message_type is not None and field.message_type.GetOptions().map_entry
