@@ -86,7 +86,7 @@ async def test_refused_upload_leaves_nothing(client: Client, images: ImageStoreH
         ("POST /images/create?fromImage=sha256&tag=1", "ambiguous tag"),
         (f"POST /images/{NAME}/tag?repo=sha256&tag=abc", "ambiguous tag"),
         ('POST /images/prune?filters={"until":["1h","2h"]}', "more than one until filter"),
-        ('GET /images/json?filters={"until":["1h","2h"]}', "more than one until filter"),
+        ("GET /images/json?identity=1", "identity requires manifests"),
     ],
 )
 async def test_invalid_arguments_get_400_with_a_reason(
@@ -111,3 +111,9 @@ async def test_unknown_images_and_filters_are_refused(client: Client) -> None:
     assert (missing.status, save.status, bad.status, upper.status) == (404, 404, 400, 404)
     assert missing.json() == {"message": "No such image: nosuch:latest"}
     assert bad.json() == {"message": "invalid filter 'nosuch'"}
+
+
+async def test_list_accepts_several_until_filters(client: Client) -> None:
+    filters = quote('{"until":["1h","2h"]}')
+
+    assert (await client.request("GET", f"/images/json?filters={filters}")).json() == []

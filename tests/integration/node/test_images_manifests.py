@@ -216,9 +216,16 @@ async def test_platforms_are_removed_one_by_one(images, name):
         await remove(images.env, name, platforms=[S390X])
     images.uses.clear()
 
-    await remove(images.env, name, platforms=[AMD64])
+    (manifest,) = (
+        entry.listed.digest
+        for entry in images.env.store.find_index(name).entries
+        if entry.image == before.Id
+    )
+
+    items = await remove(images.env, name, platforms=[AMD64])
     await restore(images.env)
 
+    assert items[0].Deleted == manifest
     after = show(images, name)
     assert (after.Architecture, after.RepoDigests) == ("arm64", before.RepoDigests)
     await remove(images.env, name, platforms=[ARM64])

@@ -11,6 +11,7 @@ from api.frames import Stream
 from api.types.exec import ExecCreateRequest, ExecStartRequest
 from engine.containers.exec_create import exec_create
 from engine.containers.exec_start import exec_start
+from engine.core.containers.container_state import Status
 from engine.core.errors import RuntimeFailed
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import ContainerHarness
@@ -133,3 +134,11 @@ async def test_disconnect_during_the_start_closes_the_stream(harness: ContainerH
 async def test_unknown_instance_is_not_found(harness: ContainerHarness) -> None:
     with pytest.raises(NoSuchExec, match="No such exec instance: nosuch"):
         await exec_start(harness.env, "nosuch", DETACHED)
+
+
+async def test_exec_of_a_stopped_container_is_gone(harness: ContainerHarness) -> None:
+    exec_id = await exec_create(harness.env, "web", LIST)
+    harness.set_status(Status.EXITED)
+
+    with pytest.raises(NoSuchExec):
+        await exec_start(harness.env, exec_id, DETACHED)

@@ -103,3 +103,13 @@ async def test_closing_the_stream_cancels_the_work() -> None:
     await lines.aclose()
 
     assert ended.is_set()
+
+
+async def test_unexpected_exception_ends_the_stream_with_a_message() -> None:
+    async def work(feed: ProgressFeed) -> None:
+        feed.report_message("Step 1")
+        raise ValueError("no arguments")
+
+    text = b"".join([part async for part in await stream_progress(FakeClock(), work)])
+
+    assert json.loads(text.splitlines()[-1])["error"] == "internal error: ValueError: no arguments"
