@@ -35,7 +35,8 @@ async def client(images: ImageStoreHarness, tmp_path: Path) -> AsyncIterator[Cli
     """Yield a client of the image routes on that store."""
     app = Api(ALLOW_ALL)
     app.state.images_env = images.env
-    app.state.containers_env = SimpleNamespace(trust=None)  # a pull reports the policy's verdict
+    # A pull reports the verdict of the trust policy, and a prune reads the compatibility level.
+    app.state.containers_env = SimpleNamespace(trust=None, settings=images.env.settings)
     app.include_router(router)
     async with serve(app, tmp_path / "s") as api_client:
         yield api_client
