@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
-from api.access.unrestricted import UNRESTRICTED
 from api.types.system import BuildCache
 from engine.builder.cache.core.usage import CacheUsage
 from engine.builder.cache.usage import list_cache_usage as build_usage
@@ -13,7 +12,6 @@ from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
 from engine.containers.list import list_containers
 from engine.core.containers.container_state import Status
-from engine.core.owners import Stacks
 from engine.images.env import ImagesEnv
 from engine.images.layer_sizes import sum_layer_sizes
 from engine.images.list import list_images
@@ -44,18 +42,16 @@ def create_usage_providers(
     }
 
 
-async def measure_containers(
-    env: ContainersEnv, version: Version, stacks: Stacks = UNRESTRICTED
-) -> DiskUsage:
+async def measure_containers(env: ContainersEnv, version: Version) -> DiskUsage:
     """Return the containers with the sizes of their writable layers."""
     health = version >= _HEALTH_IN_LIST_SINCE
-    rows = await list_containers(env, include_stopped=True, size=True, health=health, stacks=stacks)
+    rows = await list_containers(env, include_stopped=True, size=True, health=health)
     return sum_containers(rows)
 
 
-def count_objects(env: ContainersEnv, stacks: Stacks = UNRESTRICTED) -> ObjectCounts:
+def count_objects(env: ContainersEnv) -> ObjectCounts:
     """Count the containers by state, and the images."""
-    statuses = [record.state.status for record in env.store.select(stacks)]
+    statuses = [record.state.status for record in env.store.all()]
     running = sum(status in {Status.RUNNING, Status.RESTARTING} for status in statuses)
     paused = statuses.count(Status.PAUSED)
     return ObjectCounts(

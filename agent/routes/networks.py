@@ -27,7 +27,13 @@ from api.filters import to_prune_filters
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.lists import PageResponse, describe_list, parse_page
 from api.http.openapi import describe
-from api.http.principals import delegate_record, get_annotations, get_principal, get_rights
+from api.http.principals import (
+    delegate_record,
+    get_annotations,
+    get_operation,
+    get_principal,
+    get_rights,
+)
 from api.http.query import Form, Query
 from api.http.routing import Depends, Router
 from api.paging import Page, select_page
@@ -51,9 +57,12 @@ async def _from_app(request: Request) -> NodeNetworksEnv:
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
     from engine.access.networks import NetworkGuard  # noqa: PLC0415 - off in most clusters
+    from engine.access.stores import restrict_networks  # noqa: PLC0415 - as above
 
     guard = NetworkGuard(request.app.state.containers_env, rights)
-    return dataclasses.replace(env, guard=guard, principal=get_principal(request.scope))
+    engine = restrict_networks(env.engine, rights, get_operation(request.scope).action)
+    principal = get_principal(request.scope)
+    return dataclasses.replace(env, engine=engine, guard=guard, principal=principal)
 
 
 Networks = Annotated[NodeNetworksEnv, Depends(_from_app)]

@@ -18,7 +18,6 @@ from msgspec.structs import replace
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error, is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from api.access.principal import Principal
-from api.access.unrestricted import UNRESTRICTED
 from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from api.errors import Forbidden, NoSuchNetwork, Overloaded, SkepError
 from api.filters import Filters, passes_label_filters
@@ -79,8 +78,9 @@ class ScopeDowngrade(Forbidden):
 class NodeNetworksEnv:
     """The dependencies of network operations: the engine, and the local manager's API.
 
-    `status` is reliable only after `wait_for_status` returns. For a restricted user, `guard` checks
-    the node's networks, and the manager checks the cluster's for `principal`. `on_forwarded` is
+    `status` is reliable only after `wait_for_status` returns. For a restricted user, `engine` has
+    only the user's networks, `guard` checks new ones, and
+    the manager checks the cluster's for `principal`. `on_forwarded` is
     called when the manager has responded to a change.
     """
 
@@ -97,10 +97,6 @@ class NodeNetworksEnv:
 async def list_node_networks(env: NodeNetworksEnv, filters: Filters) -> list[Network]:
     """Return the local and swarm-scoped networks that match the filters. Errors: InvalidFilter."""
     local_networks = await list_networks(env.engine, filters)
-    if guard := env.guard:
-        local_networks = [
-            network for network in local_networks if guard.may_read(network.Id, "list")
-        ]
     if not is_control_available(env.status()):
         return local_networks
     swarm_networks = await _call_manager(env, "GET", "/networks", response_type=_NETWORK_LIST)
@@ -150,7 +146,7 @@ async def inspect_node_network(
     record = env.engine.store.find(cluster_network.Id)
     network = replace(cluster_network, Containers={})
     if record is not None:
-        on_node = await inspect(env.engine, record.id)
+        on_node = await inspect(_get_whole(env), record.id)  # the manager has checked the right
         network = replace(network, Containers=on_node.Containers)
         if record.is_instance and not network.IPAM.Config:  # each node has its own subnets
             network = replace(on_node, Created=network.Created, Services=network.Services)
@@ -176,7 +172,9 @@ async def create_node_network(
         raise ScopeDowngrade
     _require_manager(env)
     if any(
-        record.name == request.Name for record in env.engine.store.all() if record.scope == LOCAL
+        record.name == request.Name
+        for record in env.engine.store.whole.all()
+        if record.scope == LOCAL
     ):
         raise NetworkExists(request.Name)
     warning = await _check_driver(env, request)
@@ -205,10 +203,10 @@ async def remove_node_network(env: NodeNetworksEnv, ref: str) -> None:
     if local_record is not None:
         if env.guard:
             env.guard.check_removal(local_record)
-        for other in env.engine.store.all():
+        for other in env.engine.store.whole.all():
             # An instance outlives its last container by some seconds.
             if other.is_instance and other.config_from == local_record.name:
-                await swarm_scope.remove_instance(env.engine, other)
+                await swarm_scope.remove_instance(_get_whole(env), other)
         await remove(env.engine, local_record.id)
         return
     if not is_control_available(env.status()):
@@ -225,8 +223,7 @@ async def prune_node_networks(
 
     Errors:  InvalidFilter, InvalidArgument (until), Internal.
     """
-    stacks = env.guard.rights.get_stacks("delete", "network") if env.guard else UNRESTRICTED
-    removed = (await prune(env.engine, filters, in_use, stacks)).NetworksDeleted or []
+    removed = (await prune(env.engine, filters, in_use)).NetworksDeleted or []
     if is_control_available(env.status()) and not filters.get("until", ()):
         for network in await _call_manager(env, "GET", "/networks", response_type=_NETWORK_LIST):
             if network.Ingress or not passes_label_filters(network.Labels, filters):
@@ -241,15 +238,16 @@ async def prune_node_networks(
 
 async def _inspect_on_node(env: NodeNetworksEnv, ref: str) -> Network:
     network = await inspect(env.engine, ref)
-    if env.guard is None:
-        return network
-    env.guard.check_inspect(network)
-    return env.guard.hide_other_containers(network)
+    return env.guard.hide_other_containers(network) if env.guard else network
+
+
+def _get_whole(env: NodeNetworksEnv) -> NetworksEnv:
+    return dataclasses.replace(env.engine, store=env.engine.store.whole)
 
 
 async def _has_swarm_network(env: NodeNetworksEnv, name: str) -> bool:
     """Return whether a network of the cluster is known to have this name."""
-    if any(record.name == name for record in env.engine.store.all() if record.scope == SWARM):
+    if any(record.name == name for record in env.engine.store.whole.all() if record.scope == SWARM):
         return True
     if not name or not is_control_available(env.status()):
         return False
@@ -266,7 +264,7 @@ async def _has_swarm_network(env: NodeNetworksEnv, name: str) -> bool:
 async def _find_local(env: NodeNetworksEnv, ref: str) -> NetworkRecord | None:
     """Return the local-scoped network with this name or id; None if there is none."""
     try:
-        record = env.engine.store.get(ref)
+        record = env.engine.store.whole.get(ref)
     except NoSuchNetwork:
         return None
     is_prefix = ref not in {record.id, record.name}

@@ -9,13 +9,11 @@ from msgspec.structs import replace
 
 from api.access.fields.networks import list_network_requirements
 from api.access.fields.references import check_unlisted
-from api.access.operation import Action
-from api.access.rights import AdminRequired, MissingRight, Rights
+from api.access.rights import AdminRequired, Rights
 from api.types.networks import Network, NetworkCreateRequest
-from engine.access.names import check_not_an_id, choose_new_owner, is_visible
+from engine.access.names import check_not_an_id, choose_new_owner
 from engine.containers.env import ContainersEnv
 from engine.networks.dns_names import GWBRIDGE
-from engine.networks.predefined import PREDEFINED_NAMES
 from engine.networks.record import NetworkRecord
 
 # Skep creates these on demand, and would adopt a user's network with such a name.
@@ -43,19 +41,6 @@ class NetworkGuard:
         check_unlisted(rights.scopes, "network", name)
         rights.require_entitlements(stack, list_network_requirements(request))
         return stack
-
-    def may_read(self, network_id: str, verb: Action) -> bool:
-        """Return whether a network is predefined, or the user's scope owns or lists it."""
-        record = self.env.networks.store.find(network_id)
-        return record is not None and (
-            record.name in PREDEFINED_NAMES
-            or is_visible(self.rights, verb, "network", record.name, record.stack)
-        )
-
-    def check_inspect(self, network: Network) -> None:
-        """Require the right to inspect a network of this node."""
-        if not self.may_read(network.Id, "inspect"):
-            raise MissingRight(self.rights.user, "inspect", "network", f"on {network.Name}")
 
     def check_removal(self, record: NetworkRecord) -> None:
         """Require the right to delete a network. A scope cannot delete one that it only lists."""

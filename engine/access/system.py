@@ -11,6 +11,7 @@ from api.access.operation import Resource
 from api.access.redactor import render_owned
 from api.access.rights import Rights
 from api.types.events import EventMessage
+from engine.access.stores import restrict_containers, restrict_volumes
 from engine.access.volumes import VolumeGuard
 from engine.builder.access.views import restrict_builds
 from engine.builder.env import BuildEnv
@@ -43,24 +44,23 @@ def present_event(rights: Rights, event: EventMessage, owner: str) -> EventMessa
 
 def restrict_system(system: SystemEnv, build: BuildEnv, rights: Rights) -> SystemEnv:
     """Return an environment that counts and measures only the objects that the user may list."""
-    env = replace(build.containers, images=restrict_images(build.images, rights, "list"))
-    container_stacks = rights.get_stacks("list", "container")
-
-    async def containers(version: Version) -> DiskUsage:
-        return await measure_containers(env, version, container_stacks)
+    env = restrict_containers(build.containers, rights, "list")
+    images = restrict_images(build.images, rights, "list")
 
     async def volumes(_: Version) -> DiskUsage:
-        rows = await measure_volumes(env.volumes, rights.get_stacks("list", "volume"))
+        rows = await measure_volumes(restrict_volumes(env.volumes, rights, "list"))
         return sum_volumes(VolumeGuard(env.volumes, rights).select(rows, "list"))
 
     usages: dict[UsageKind, Callable[[Version], Awaitable[DiskUsage]]] = {
-        "container": containers,
+        "container": partial(measure_containers, env),
         "volume": volumes,
     }
     if rights.allows_anywhere("list", "image"):
-        usages["image"] = partial(measure_images, env.images)
+        usages["image"] = partial(measure_images, images)
     if rights.allows_anywhere("list", "build"):
         usages["build-cache"] = lambda _: measure_build_cache(
             restrict_builds(build, rights, "list")
         )
-    return replace(system, counts=lambda: count_objects(env, container_stacks), usages=usages)
+    return replace(
+        system, counts=partial(count_objects, replace(env, images=images)), usages=usages
+    )

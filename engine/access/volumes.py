@@ -14,7 +14,6 @@ from api.types.volumes import Volume, VolumeCreateRequest
 from engine.access.core.fields import VOLUME_RULES
 from engine.access.names import choose_new_owner, is_visible
 from engine.volumes.env import VolumesEnv
-from engine.volumes.record import VolumeRecord
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,10 +34,6 @@ class VolumeGuard:
         )
         rights.require_entitlements(stack, [*requirements, *apply_rules(request, VOLUME_RULES)])
         return stack
-
-    def check_removal(self, record: VolumeRecord) -> None:
-        """Require the right to delete a volume. A scope cannot delete one that it only lists."""
-        self.rights.require("delete", "volume", record.stack, record.name)
 
     def present(self, volume: Volume, verb: Action) -> Volume:
         """Return a volume, if the user may see it."""

@@ -10,8 +10,7 @@ from functools import lru_cache
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import NoSuchContainer, SkepError
+from api.errors import SkepError
 from api.references import parse_normalized
 from api.types.containers import (
     ContainerSummary,
@@ -36,7 +35,6 @@ from engine.core.containers.container_state import Status
 from engine.core.containers.links import parse_links
 from engine.core.containers.status_text import status_text
 from engine.core.images.namespaces import split_namespace
-from engine.core.owners import Stacks, is_selected
 
 _SECOND_NS = 1_000_000_000
 
@@ -50,7 +48,6 @@ async def list_containers(
     filters: ContainerFilters | None = None,
     health: bool = True,
     manifests: bool = False,
-    stacks: Stacks = UNRESTRICTED,
 ) -> list[ContainerSummary]:
     """Return container summaries, newest first.
 
@@ -62,7 +59,7 @@ async def list_containers(
     filters = filters or {}
     check_list_filters(filters)
     selects_stopped = include_stopped or limit > 0 or includes_stopped(filters)
-    records = _select_records(env, filters, stacks, include_stopped=selects_stopped)
+    records = _select_records(env, filters, include_stopped=selects_stopped)
     if not records:
         return []
     if limit > 0:
@@ -73,7 +70,7 @@ async def list_containers(
     rows = [
         _build_row(env, record, now_ns, health=health, manifests=manifests) for record in records
     ]
-    if link_names := _link_names(env, stacks):
+    if link_names := _link_names(env):
         rows = [replace(row, Names=[*row.Names, *link_names.get(row.Id, ())]) for row in rows]
     if size:
         rows = [await _with_size(env, *pair) for pair in zip(rows, records, strict=True)]
@@ -90,10 +87,10 @@ def without_annotations(rows: list[ContainerSummary]) -> list[ContainerSummary]:
     ]
 
 
-def _link_names(env: ContainersEnv, stacks: Stacks) -> dict[str, list[str]]:
+def _link_names(env: ContainersEnv) -> dict[str, list[str]]:
     """Map container ids to the additional names that links give them, such as "/web/db"."""
     by_id: dict[str, list[str]] = {}
-    for owner in env.store.select(stacks):
+    for owner in env.store.all():
         for target, alias in parse_links(owner.host_config):
             with suppress(SkepError):  # the target may have been removed
                 names = by_id.setdefault(env.store.resolve(target).id, [])
@@ -123,18 +120,18 @@ def _build_row(
 
 
 def _select_records(
-    env: ContainersEnv, filters: ContainerFilters, stacks: Stacks, *, include_stopped: bool
+    env: ContainersEnv, filters: ContainerFilters, *, include_stopped: bool
 ) -> list[ContainerRecord]:
-    records = env.store.select(stacks)
+    records = env.store.all()
     if not include_stopped:
         records = [record for record in records if record.state.is_running]
     if not any(filters.values()):
         return records
     before = min(
-        (_get_created_ns(env, ref, stacks) for ref in filters.get("before", ())), default=None
+        (env.store.resolve(ref).created_ns for ref in filters.get("before", ())), default=None
     )
     since = max(
-        (_get_created_ns(env, ref, stacks) for ref in filters.get("since", ())), default=None
+        (env.store.resolve(ref).created_ns for ref in filters.get("since", ())), default=None
     )
     resolved = ResolvedFilters(images=_resolve_ancestors(env, filters.get("ancestor", ())))
     return [
@@ -144,13 +141,6 @@ def _select_records(
         and (since is None or record.created_ns > since)
         and matches(filter_attributes(env, record), filters, resolved)
     ]
-
-
-def _get_created_ns(env: ContainersEnv, ref: str, stacks: Stacks) -> int:
-    record = env.store.resolve(ref)
-    if not is_selected(record.stack, stacks):
-        raise NoSuchContainer(ref)
-    return record.created_ns
 
 
 def _resolve_ancestors(env: ContainersEnv, refs: Iterable[str]) -> set[str]:
@@ -205,16 +195,14 @@ def _ancestor_image_ids(env: ContainersEnv, record: ContainerRecord) -> set[str]
 
 def _display_image(env: ContainersEnv, record: ContainerRecord) -> str:
     """Return the image reference given at create, or the image id if the tag has moved."""
-    name = _normalize_image_ref(record.image_ref)
-    index = env.images.store.indexes.get(name)
+    name, store = _normalize_image_ref(record.image_ref), env.images.store
+    index = store.indexes.get(name)
     is_current = (
-        env.images.store.get_image_id(name) == record.image_id
+        store.get_image_id(name) == record.image_id
         or record.image_id in (index.images if index else ())
         or _resolves_to_own_image(env, record)
-        or any(
-            split_namespace(stored)[1] == name
-            for stored in env.images.store.references(record.image_id)
-        )
+        or store.find(record.image_id) is not store.whole.find(record.image_id)  # it is hidden
+        or name in store.list_names(record.image_id, store.list_namespaces(record.image_id))
     )
     return record.image_ref if is_current else record.image_id
 

@@ -190,7 +190,7 @@ def _resolve_image_mount(env: ContainersEnv, mount: MountRecord) -> MountRecord:
 
 def _resolve_container(env: ContainersEnv, ref: str) -> ContainerRecord:
     try:
-        return env.store.resolve(ref)
+        return env.store.whole.resolve(ref)
     except NoSuchContainer as error:
         # Not 404: clients would conclude that an image is missing, and pull it.
         raise InvalidArgument(error.message) from error

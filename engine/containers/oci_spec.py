@@ -72,7 +72,7 @@ async def with_apparmor_profile(env: ContainersEnv, record: ContainerRecord) -> 
     if env.apparmor is None:
         return replace(record, apparmor_profile="")
     ref = joined_container(record.host_config.PidMode)
-    owner_profile = env.store.resolve(ref).apparmor_profile if ref else None
+    owner_profile = env.store.whole.resolve(ref).apparmor_profile if ref else None
     profile = await env.apparmor.resolve_profile(record.host_config, record.mounts, owner_profile)
     return replace(record, apparmor_profile=profile)
 
@@ -185,7 +185,7 @@ def _namespace_for_mode(env: ContainersEnv, mode: str, kind: str) -> str:
 
 
 def _get_joined_pid(env: ContainersEnv, ref: str, kind: str) -> int:
-    other = env.store.resolve(ref)
+    other = env.store.whole.resolve(ref)
     if not other.state.has_process:
         raise Conflict(f"cannot join {kind.upper()} of a non running container: {other.id}")
     if kind == "ipc" and other.host_config.IpcMode not in {"shareable", "host"}:
@@ -201,9 +201,9 @@ def _resolve_shm_source(env: ContainersEnv, record: ContainerRecord) -> str:
     if record.host_config.IpcMode == "shareable":
         return str(env.files.shm(record.id))
     ref = joined_container(record.host_config.IpcMode)
-    if ref is None or env.store.resolve(ref).host_config.IpcMode == "host":
+    if ref is None or env.store.whole.resolve(ref).host_config.IpcMode == "host":
         return ""
-    return str(env.files.shm(env.store.resolve(ref).id))
+    return str(env.files.shm(env.store.whole.resolve(ref).id))
 
 
 async def _build_spec_mounts(env: ContainersEnv, record: ContainerRecord) -> list[SpecMount]:

@@ -6,7 +6,6 @@ from collections.abc import Collection, Mapping
 
 from msgspec import Struct
 
-from api.access.unrestricted import UNRESTRICTED
 from api.errors import SkepError
 from api.filters import passes_label_filters
 from engine.containers.env import ContainersEnv
@@ -14,7 +13,6 @@ from engine.containers.remove import remove
 from engine.core.containers.container_filters import (
     check_prune_filters,
 )
-from engine.core.owners import Stacks
 from engine.core.timestamps import parse_until
 
 
@@ -28,7 +26,6 @@ class ContainerPruneResponse(Struct, frozen=True):
 async def prune(
     env: ContainersEnv,
     filters: Mapping[str, Collection[str]] | None = None,
-    stacks: Stacks = UNRESTRICTED,
 ) -> ContainerPruneResponse:
     """Remove the stopped containers that match the `label`, `label!` and `until` filters.
 
@@ -42,7 +39,7 @@ async def prune(
     )
     removed_ids: list[str] = []
     reclaimed_bytes = 0
-    for record in env.store.select(stacks):
+    for record in env.store.all():
         labels = record.config.Labels or {}
         if (
             record.state.is_running

@@ -68,7 +68,7 @@ async def _rename_in_cluster(env: ContainersEnv, record: ContainerRecord) -> Non
 
 async def _update_links(env: ContainersEnv, old_name: str, new_name: str) -> None:
     """Update the links of other containers to the new name."""
-    for other in env.store.all():
+    for other in env.store.whole.all():
         links = with_renamed_target(other.host_config, old_name, new_name)
         if links == (other.host_config.Links or []):
             continue

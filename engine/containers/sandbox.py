@@ -106,7 +106,7 @@ def static_endpoints(env: ContainersEnv, mode: str) -> dict[str, EndpointSetting
 
 def _joined_netns_path(env: ContainersEnv, record: ContainerRecord, ref: str) -> str:
     """Return the network namespace path of the container `ref`; "" if it uses the host's."""
-    other = env.store.resolve(ref)
+    other = env.store.whole.resolve(ref)
     if other.id == record.id:
         raise CannotJoinOwnNetwork
     if not other.state.has_process:

@@ -36,6 +36,11 @@ class ContainerStore:
         self._ids_by_stack: dict[str, set[str]] = {}
         self.generation = 0
 
+    @property
+    def whole(self) -> ContainerStore:
+        """The node's store, also in a view: for conflicts, and for the references in records."""
+        return self
+
     async def load(self) -> None:
         """Load all containers from the database."""
         self.generation += 1

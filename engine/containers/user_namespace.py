@@ -40,7 +40,8 @@ def find_joined_user_namespace(env: ContainersEnv, record: ContainerRecord) -> s
         joined_container, (host_config.NetworkMode, host_config.PidMode, host_config.IpcMode)
     )
     joined_records = {
-        other.id: other for other in (env.store.resolve(ref) for ref in refs if ref is not None)
+        other.id: other
+        for other in (env.store.whole.resolve(ref) for ref in refs if ref is not None)
     }
     owner_ids = {_find_namespace_owner(env, other).id for other in joined_records.values()}
     if len(owner_ids) > 1:

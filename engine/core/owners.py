@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from api.access.unrestricted import UNRESTRICTED, Unrestricted
+from api.access.unrestricted import Unrestricted
 
 COMPOSE_PROJECT_LABEL: Final = "com.docker.compose.project"
 STACK_LABELS: Final = ("com.docker.stack.namespace", COMPOSE_PROJECT_LABEL)
@@ -17,8 +17,3 @@ Stacks = Collection[str] | Unrestricted
 def find_labelled_stack(labels: Mapping[str, str] | None) -> str:
     """Return the stack or Compose project in the labels; "" if there is none."""
     return next((labels[key] for key in STACK_LABELS if labels and labels.get(key)), "")
-
-
-def is_selected(stack: str, stacks: Stacks) -> bool:
-    """Return whether an operation that is limited to `stacks` includes the objects of a stack."""
-    return stacks is UNRESTRICTED or stack in stacks

@@ -179,7 +179,7 @@ class BridgeDriver(NetworkDriver):
 def _has_isolated_ports(env: NetworksEnv) -> bool:
     """Return whether any sandbox is on a network with `enable_icc=false`."""
     return any(
-        not network.icc and env.store.sandboxes_on(network.id) for network in env.store.all()
+        not network.icc and env.store.sandboxes_on(network.id) for network in env.store.whole.all()
     )
 
 

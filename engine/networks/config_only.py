@@ -71,7 +71,11 @@ def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> Networ
     if not name:
         return request
     config_network = next(
-        (network for network in env.store.all() if network.name == name and network.configuration),
+        (
+            network
+            for network in env.store.whole.all()
+            if network.name == name and network.configuration
+        ),
         None,
     )
     if config_network is None or config_network.configuration is None:
@@ -107,7 +111,7 @@ def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> Networ
 def check_config_unused(env: NetworksEnv, record: NetworkRecord) -> None:
     """Fail if another network uses this config-only network. Errors: ConfigNetworkInUse."""
     is_config_only = record.configuration is not None
-    networks = *env.store.all(), *env.store.pending.values()
+    networks = *env.store.whole.all(), *env.store.pending.values()
     if is_config_only and any(network.config_from == record.name for network in networks):
         raise ConfigNetworkInUse(record.name)
 

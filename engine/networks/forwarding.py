@@ -29,7 +29,7 @@ async def enable_ip_forwarding(env: NetworksEnv, *, ipv6: bool) -> None:
 
 
 async def _block_routing(env: NetworksEnv, version: int) -> None:
-    own_bridges = {network.bridge for network in env.store.all()}
+    own_bridges = {network.bridge for network in env.store.whole.all()}
     await env.firewall.block_routing(version, await env.links.list_virtual_uplinks() - own_bridges)
     log.info(
         "network.router_closed",

@@ -112,7 +112,7 @@ async def _choose_ipv4_subnet(env: NetworksEnv, stored: NetworkRecord | None) ->
     used_subnets = await env.links.list_host_subnets([settings.bridge])
     used_subnets += [
         subnet.subnet
-        for network in env.store.all()
+        for network in env.store.whole.all()
         if network.name != "bridge"
         for subnet in network.subnets
     ]
@@ -139,7 +139,9 @@ def _choose_ipv6_subnet(env: NetworksEnv, stored: NetworkRecord | None) -> Subne
     if fixed_cidr:
         return SubnetRecord(subnet=fixed_cidr, gateway=first_address(fixed_cidr))
     previous = [subnet for subnet in (stored.subnets if stored else ()) if ":" in subnet.subnet]
-    used_subnets = [subnet.subnet for network in env.store.all() for subnet in network.subnets]
+    used_subnets = [
+        subnet.subnet for network in env.store.whole.all() for subnet in network.subnets
+    ]
     return previous[0] if previous else allocate_subnet(env, 6, used_subnets)
 
 

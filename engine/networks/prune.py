@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from api.access.unrestricted import UNRESTRICTED
 from api.filters import Filters, passes_label_filters
 from api.types.networks import NetworkPruneResponse
-from engine.core.owners import Stacks, is_selected
 from engine.core.timestamps import parse_until
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import PREDEFINED_NAMES
@@ -18,7 +16,7 @@ _KEYS = frozenset({"label", "label!", "until"})
 
 
 async def prune(
-    env: NetworksEnv, filters: Filters, in_use: Collection[str] = (), stacks: Stacks = UNRESTRICTED
+    env: NetworksEnv, filters: Filters, in_use: Collection[str] = ()
 ) -> NetworkPruneResponse:
     """Remove the unused networks that match the filters, and return their names.
 
@@ -33,7 +31,6 @@ async def prune(
         if (
             record.name in in_use
             or record.id in in_use
-            or not is_selected(record.stack, stacks)
             or not _is_prunable(record, filters, until_ns)
         ):
             continue

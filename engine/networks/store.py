@@ -39,6 +39,11 @@ class NetworkStore:
         self.dns = DnsDirectory()
         self._dns_views: dict[str, DnsView] = {}
 
+    @property
+    def whole(self) -> NetworkStore:
+        """The node's store, also in a user's view: for conflicts of names and subnets."""
+        return self
+
     async def load(self) -> list[SandboxRecord]:
         """Read all networks; return the stored sandboxes, which are not registered yet."""
         for document in (await self._records.load("network")).values():

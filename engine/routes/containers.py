@@ -45,7 +45,7 @@ from engine.core.containers.create_versions import (
     upgrade_request,
 )
 from engine.routes.envs import Containers, get_compatibility_level
-from engine.routes.guards import get_guard, get_stacks
+from engine.routes.guards import get_guard
 
 router = Router()
 
@@ -73,7 +73,6 @@ async def list_all(request: Request, query: Query, env: Containers) -> Response:
         filters=query.filters(),
         health=version >= _HEALTH_IN_LIST_SINCE,
         manifests=version >= _IMAGE_MANIFEST_SINCE,
-        stacks=get_stacks(request, "list", "container"),
     )
     if version < _ANNOTATIONS_IN_LIST_SINCE:
         rows = without_annotations(rows)
@@ -110,9 +109,8 @@ async def create_container(
 @router.post("/containers/prune")
 async def prune_containers(request: Request, query: Form, env: Containers) -> Response:
     """Remove all stopped containers."""
-    stacks = get_stacks(request, "delete", "container")
     filters = to_prune_filters(query.filters(), get_compatibility_level(request))
-    response: ContainerPruneResponse = await prune(env, filters, stacks)
+    response: ContainerPruneResponse = await prune(env, filters)
     return JsonResponse(response)
 
 

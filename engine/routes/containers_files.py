@@ -21,7 +21,7 @@ from engine.containers.changes import changes
 from engine.containers.commit import CommitRequest, commit
 from engine.containers.export import export
 from engine.routes.envs import Containers, Images
-from engine.routes.guards import check_entry, get_guard
+from engine.routes.guards import get_guard
 
 router = Router()
 
@@ -30,16 +30,14 @@ _TAR = "application/x-tar"
 
 
 @router.head("/containers/{ref:path}/archive")
-async def stat_path(request: Request, ref: str, query: Query, env: Containers) -> Response:
+async def stat_path(ref: str, query: Query, env: Containers) -> Response:
     """Stat a path in a container, and send the result in a header. Returns 404 if missing."""
-    check_entry(request, ref)
     return Response(headers={_PATH_STAT_HEADER: await path_stat(env, ref, query.text("path"))})
 
 
 @router.get("/containers/{ref:path}/archive")
-async def read_path(request: Request, ref: str, query: Query, env: Containers) -> Response:
+async def read_path(ref: str, query: Query, env: Containers) -> Response:
     """Send a path in a container as a tar. Returns 404 if it is missing."""
-    check_entry(request, ref)
     stat, chunks = await get_archive(env, ref, query.text("path"))
     return StreamResponse(chunks, _TAR, headers={_PATH_STAT_HEADER: stat})
 
@@ -47,7 +45,6 @@ async def read_path(request: Request, ref: str, query: Query, env: Containers) -
 @router.put("/containers/{ref:path}/archive")
 async def write_path(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Extract a tar into a container. Returns 400 (malformed), 403 (read-only) or 404."""
-    check_entry(request, ref)
     options = PutArchiveOptions(
         no_overwrite_dir_non_dir=query.boolean("noOverwriteDirNonDir"),
         copy_uid_gid=query.boolean("copyUIDGID"),
@@ -57,9 +54,8 @@ async def write_path(request: Request, ref: str, query: Query, env: Containers) 
 
 
 @router.get("/containers/{ref:path}/export")
-async def export_container(request: Request, ref: str, env: Containers) -> Response:
+async def export_container(ref: str, env: Containers) -> Response:
     """Send a container's rootfs as a tar."""
-    check_entry(request, ref)
     return StreamResponse(await export(env, ref), "application/octet-stream")
 
 
@@ -89,5 +85,6 @@ async def commit_container(
     )
     ref = query.text("container")
     if guard := get_guard(request):
-        ref, env = guard.resolve_commit(ref), replace(env, images=images)
+        ref = guard.resolve_commit(ref)
+    env = replace(env, images=images)
     return JsonResponse(ExecCreateResponse(Id=await commit(env, ref, spec)), status=201)

@@ -25,7 +25,7 @@ from engine.containers.top import top
 from engine.core.logs.log_renderer import LogQuery
 from engine.core.timestamps import parse_timestamp
 from engine.routes.envs import Containers
-from engine.routes.guards import check_entry, get_guard
+from engine.routes.guards import get_guard
 
 router = Router()
 
@@ -72,7 +72,6 @@ def _parse_time(query: Arguments, name: str) -> int:
 @router.post("/containers/{ref:path}/attach")
 async def attach_container(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Attach to a container's stdio. Returns 409 if it is paused or restarting."""
-    check_entry(request, ref)
     attach_query = AttachQuery(
         logs=query.boolean("logs"),
         stream=query.boolean("stream"),
@@ -90,7 +89,6 @@ async def attach_container(request: Request, ref: str, query: Query, env: Contai
 async def attach_websocket(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Attach a websocket to a container's stdio. Returns 400 without a valid handshake."""
     can_select_streams = get_api_version(request) >= _STREAM_SELECTION_SINCE
-    check_entry(request, ref)
     attach_query = AttachQuery(
         logs=query.boolean("logs"),
         stream=query.boolean("stream"),
@@ -109,9 +107,8 @@ async def attach_websocket(request: Request, ref: str, query: Query, env: Contai
     "/containers/{ref:path}/port-forward",
     openapi_extra=describe(bytes, status=101, query={"port": (int, "The container's TCP port.")}),
 )
-async def forward_port(request: Request, ref: str, query: Query, env: Containers) -> Response:
+async def forward_port(ref: str, query: Query, env: Containers) -> Response:
     """Connect to a TCP port inside a container's network namespace. Returns 409 if that fails."""
-    check_entry(request, ref)
     return UpgradeResponse(await port_forward(env, ref, query.integer("port")), MULTIPLEXED)
 
 

@@ -1,23 +1,41 @@
-"""Dependencies that give routes their `env`, which the wiring stores in `app.state`."""
+"""Dependencies that give routes their `env`, with stores that are made for the request's user.
+
+The wiring keeps the node's environments in `app.state`, where no route may read them.
+"""
+
+# ruff: noqa: PLC0415 - access control is off in most clusters
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from typing import Annotated, Any
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Annotated, Any, Final
 
 from starlette.requests import Request
 
+from api.access.operation import Action
 from api.access.request import AccessRequest
 from api.access.unrestricted import UNRESTRICTED
 from api.compatibility import CompatibilityLevel
-from api.http.principals import get_access_request
+from api.http.principals import get_access_request, get_operation, get_rights
 from api.http.routing import Depends
 from engine.builder.buildkit.lazy_server import LazyBuildServer
 from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
 from engine.images.env import ImagesEnv
 from engine.system.env import SystemEnv
+from engine.trust.enforcer import TrustEnforcer
 from engine.volumes.env import VolumesEnv
+
+_CONTAINER_VERBS: Final[Mapping[str, Action]] = {"ImageCommit": "export"}
+"""The right on a container that an operation on another kind needs, if not the operation's verb."""
+_OPERATIONS_FROM_OUTSIDE: Final = frozenset(
+    f"Container{name}"
+    for name in (
+        *("Inspect", "Top", "Logs", "Changes", "Stats", "Wait", "Resize"),
+        *("Stop", "Kill", "Pause", "Unpause", "Rename", "Delete"),
+    )
+)
+"""Every other operation on a container enters it, and needs all entitlements that it holds."""
 
 
 def _from_app_state(name: str) -> Callable[[Request], Awaitable[Any]]:
@@ -30,14 +48,58 @@ def _from_app_state(name: str) -> Callable[[Request], Awaitable[Any]]:
 async def _get_images(request: Request) -> ImagesEnv:
     """Return the images that the user sees with the verb and the kind of the request's row."""
     env: ImagesEnv = request.app.state.images_env
-    checked = get_access_request(request.scope)
-    if checked is None or checked.rights is UNRESTRICTED:
+    if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
-    from engine.images.access.views import restrict_images  # noqa: PLC0415 - off in most clusters
+    from engine.images.access.views import restrict_images
 
-    return restrict_images(
-        env, checked.rights, checked.operation.action, checked.operation.resource
-    )
+    operation = get_operation(request.scope)
+    return restrict_images(env, rights, operation.action, operation.resource)
+
+
+async def _get_containers(request: Request) -> ContainersEnv:
+    """Return the containers on which the user has the request's verb. Errors: PermissionDenied."""
+    env: ContainersEnv = request.app.state.containers_env
+    if (rights := get_rights(request.scope)) is UNRESTRICTED:
+        return env
+    from engine.access.containers import ContainerGuard
+    from engine.access.stores import restrict_containers
+
+    operation = get_operation(request.scope)
+    if (
+        operation.path.startswith("/containers/{")
+        and operation.name not in _OPERATIONS_FROM_OUTSIDE
+    ):
+        ContainerGuard(env, rights).check_entry(request.path_params["ref"])
+    return restrict_containers(env, rights, _CONTAINER_VERBS.get(operation.name, operation.action))
+
+
+async def _get_volumes(request: Request) -> VolumesEnv:
+    env: VolumesEnv = request.app.state.volumes_env
+    if (rights := get_rights(request.scope)) is UNRESTRICTED:
+        return env
+    from engine.access.stores import restrict_volumes
+
+    return restrict_volumes(env, rights, get_operation(request.scope).action)
+
+
+async def _get_system(request: Request) -> SystemEnv:
+    env: SystemEnv = request.app.state.system_env
+    if (rights := get_rights(request.scope)) is UNRESTRICTED:
+        return env
+    from engine.access.system import restrict_system
+
+    return restrict_system(env, request.app.state.build_env, rights)
+
+
+async def _get_trust(request: Request) -> TrustEnforcer:
+    env: ContainersEnv = request.app.state.containers_env
+    return env.trust
+
+
+def get_ping_state(request: Request) -> str:
+    """Return the node's state in its swarm, which every client may know."""
+    env: SystemEnv = request.app.state.system_env
+    return env.cluster.ping_state()
 
 
 def get_user(request: Request) -> str:
@@ -56,18 +118,22 @@ def restrict_build_env(env: BuildEnv, checked: AccessRequest | None) -> BuildEnv
     """Return the builder that a request or a gRPC call may use. Errors: PermissionDenied."""
     if checked is None or checked.rights is UNRESTRICTED:
         return env
-    from engine.builder.access.views import restrict_builds  # noqa: PLC0415 - off in most clusters
+    from engine.builder.access.views import restrict_builds
 
     return restrict_builds(env, checked.rights, checked.operation.action)
 
 
 async def _get_builds(request: Request) -> BuildEnv:
+    if get_rights(request.scope) is UNRESTRICTED:
+        env: BuildEnv = request.app.state.build_env
+        return env
     return restrict_build_env(request.app.state.build_env, get_access_request(request.scope))
 
 
 Builds = Annotated[BuildEnv, Depends(_get_builds)]
-Containers = Annotated[ContainersEnv, Depends(_from_app_state("containers_env"))]
+Containers = Annotated[ContainersEnv, Depends(_get_containers)]
 Images = Annotated[ImagesEnv, Depends(_get_images)]
-Volumes = Annotated[VolumesEnv, Depends(_from_app_state("volumes_env"))]
-System = Annotated[SystemEnv, Depends(_from_app_state("system_env"))]
+Volumes = Annotated[VolumesEnv, Depends(_get_volumes)]
+System = Annotated[SystemEnv, Depends(_get_system)]
+Trust = Annotated[TrustEnforcer, Depends(_get_trust)]
 BuildKit = Annotated[LazyBuildServer, Depends(_from_app_state("build_server"))]

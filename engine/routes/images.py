@@ -20,7 +20,6 @@ from api.http.bodies import (
     StreamResponse,
     while_connected,
 )
-from api.http.principals import get_rights
 from api.http.query import Form, Query
 from api.http.routing import Router
 from api.progress import error_line
@@ -43,7 +42,8 @@ from engine.images.remove import remove
 from engine.images.save import save
 from engine.images.search import search
 from engine.images.tag import tag
-from engine.routes.envs import Containers, Images, get_compatibility_level
+from engine.routes.envs import Images, Trust, get_compatibility_level
+from engine.routes.guards import check_image_removal
 from engine.routes.progress import ProgressFeed, stream_progress
 from engine.trust.enforcer import TrustEnforcer
 from process.lazy_imports import lazy_imports
@@ -90,15 +90,13 @@ async def get_images(request: Request, env: Images, query: Query) -> Response:
 
 
 @router.post("/images/create")
-async def create_image(
-    request: Request, env: Images, containers: Containers, query: Query
-) -> Response:
+async def create_image(request: Request, env: Images, trust: Trust, query: Query) -> Response:
     """Pull an image, or import one from a tar."""
     query = query.without_newer_than(get_api_version(request), {"platform": (1, 32)})
     if query.text("fromImage"):
         auth = parse_credentials(request.headers.get("x-registry-auth", ""))
         name, tag_, platform = map(query.text, ("fromImage", "tag", "platform"))
-        lines = stream_pull(env, name, tag_, platform, auth, containers.trust)
+        lines = stream_pull(env, name, tag_, platform, auth, trust)
         return StreamResponse(await while_connected(request, lines))
     source, spec = query.text("fromSrc"), _parse_import_spec(env, query)
     if source == "-":
@@ -278,10 +276,7 @@ async def remove_image(name: str, request: Request, env: Images, query: Query) -
     """Remove or untag an image."""
     query = query.without_newer_than(get_api_version(request), {"platforms": (1, 50)})
     platforms = _parse_platforms(query, "platforms")
-    if (rights := get_rights(request.scope)) is not UNRESTRICTED:
-        from engine.images.access.views import check_removable  # noqa: PLC0415 - rarely on
-
-        check_removable(request.app.state.images_env, rights, name)
+    check_image_removal(request, name)
     return JsonResponse(await remove(env, name, force=query.boolean("force"), platforms=platforms))
 
 

@@ -14,8 +14,8 @@ from api.versions import get_api_version
 from engine.events.batches import stream_batches
 from engine.events.stream import EventQuery, EventStream
 from engine.routes.buildx import is_from_buildx
-from engine.routes.envs import System
-from engine.routes.guards import get_event_check, restrict_system
+from engine.routes.envs import System, get_ping_state
+from engine.routes.guards import get_event_check
 from engine.system.disk_usage import disk_usage, legacy_disk_usage
 from engine.system.info import adapt_for_buildx, adapt_to_api_version, info
 from engine.system.version import version
@@ -40,7 +40,7 @@ _STREAM_TYPES = ("application/jsonl", "application/x-ndjson", _JSON_SEQ)
 async def ping(request: Request) -> Response:
     """Respond with OK; the headers describe the engine to clients."""
     body = b"" if request.method == "HEAD" else b"OK"
-    state = request.app.state.system_env.cluster.ping_state()
+    state = get_ping_state(request)
     return BufferedResponse(200, _PING_HEADERS % (len(body), state.encode()), body)
 
 
@@ -53,7 +53,7 @@ async def get_version(env: System) -> JsonResponse:
 @router.get("/info")
 async def get_info(request: Request, env: System) -> JsonResponse:
     """Describe the engine and its host."""
-    response = await info(restrict_system(request, env))
+    response = await info(env)
     if is_from_buildx(request):
         response = adapt_for_buildx(response)
     return JsonResponse(adapt_to_api_version(response, get_api_version(request)))
@@ -106,7 +106,7 @@ async def get_event_batches(request: Request, env: System, query: Query) -> Stre
 @router.get("/system/df")
 async def get_disk_usage(request: Request, env: System, query: Query) -> JsonResponse:
     """Return the disk usage of objects."""
-    env, kinds = restrict_system(request, env), query.texts("type")
+    kinds = query.texts("type")
     version = get_api_version(request)
     if version < _LEGACY_FORMATS_REMOVED_IN:
         return JsonResponse(await legacy_disk_usage(env, kinds, version))

@@ -19,7 +19,7 @@ from api.labels import LabelScope
 from api.types.volumes import VolumeCreateRequest
 from api.versions import get_api_version
 from engine.routes.envs import Volumes, get_compatibility_level
-from engine.routes.guards import get_stacks, get_volume_guard
+from engine.routes.guards import get_volume_guard
 from engine.volumes.create import create
 from engine.volumes.inspect import discover, inspect, to_api
 from engine.volumes.list import list_volumes
@@ -96,9 +96,8 @@ async def create_volume(
 async def prune_volumes(request: Request, env: Volumes, query: Form) -> JsonResponse:
     """Remove unused volumes; since API 1.42, only anonymous volumes by default."""
     all_by_default = get_api_version(request) < _PRUNE_ANONYMOUS_ONLY_SINCE
-    stacks = get_stacks(request, "delete", "volume")
     filters = to_prune_filters(query.filters(), get_compatibility_level(request))
-    return JsonResponse(await prune(env, filters, all_by_default=all_by_default, stacks=stacks))
+    return JsonResponse(await prune(env, filters, all_by_default=all_by_default))
 
 
 @router.get("/volumes/{name:path}")
@@ -122,11 +121,8 @@ async def update_volume(request: Request, name: str) -> Response:
 @router.delete("/volumes/{name:path}")
 async def remove_volume(request: Request, name: str, env: Volumes, query: Query) -> Response:
     """Remove a volume."""
-    guard = get_volume_guard(request)
-    check = guard.check_removal if guard else None
-    await discover(env, name)
-    cluster = None if env.store.find(name) else await _find_cluster(request)
+    cluster = None if await discover(env, name) else await _find_cluster(request)
     if cluster and await cluster.find(name):
         return await cluster.forward(name)
-    await remove(env, name, force=query.boolean("force"), check=check)
+    await remove(env, name, force=query.boolean("force"))
     return EmptyResponse()

@@ -59,7 +59,7 @@ class SELinux:
 
     async def assign_labels(self, env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:
         """Return the record of a new container with its labels. Errors: InvalidArgument."""
-        used = [other.mount_label for other in env.store.all()]
+        used = [other.mount_label for other in env.store.whole.all()]
         self._last_level, level = find_free_level(self._last_level + 1, used)
         modes = (record.host_config.PidMode, record.host_config.IpcMode)
         owners = map(env.store.resolve, filter(None, map(joined_container, modes)))

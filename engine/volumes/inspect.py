@@ -18,11 +18,12 @@ async def inspect(env: VolumesEnv, name: str) -> Volume:
     return await get_driver(env, record).inspect(record, to_api(env, record))
 
 
-async def discover(env: VolumesEnv, name: str) -> None:
-    """Record the volume with this name, if only a plugin knows it."""
+async def discover(env: VolumesEnv, name: str) -> bool:
+    """Record the volume with this name, if only a plugin knows it; return whether it exists."""
     if env.store.find_any(name) is None:
         async with env.store.lock(name):
             await find_in_any_driver(env, name)
+    return env.store.find(name) is not None
 
 
 async def has_volume(env: VolumesEnv, name: str) -> bool:

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from api.access.unrestricted import UNRESTRICTED
-from api.errors import Conflict, NotFound
+from api.errors import Conflict, NotFound, PermissionDenied
 from api.filters import Filters, passes_label_filters
 from api.types.claims import CLAIM_LABEL
 from api.types.volumes import VolumesPruneResponse
-from engine.core.owners import Stacks, is_selected
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.core.volume_filters import PRUNE_KEYS
 from engine.volumes.env import VolumesEnv
@@ -20,7 +18,6 @@ async def prune(
     filters: Filters,
     *,
     all_by_default: bool = False,
-    stacks: Stacks = UNRESTRICTED,
 ) -> VolumesPruneResponse:
     """Remove unused anonymous volumes, and with the filter `all` unused named volumes too.
 
@@ -34,12 +31,12 @@ async def prune(
     include_named = filters.flag("all") or (all_by_default and "all" not in filters)
 
     def check(current: VolumeRecord) -> None:
-        if not (current.is_local and is_selected(current.stack, stacks)):
-            raise Conflict("another stack or driver has created the volume again")
+        if not current.is_local:
+            raise Conflict("another driver has created the volume again")
 
     removed: list[str] = []
     reclaimed_bytes = 0
-    for record in env.store.select_local(stacks):
+    for record in env.store.list_local():
         is_anonymous = ANONYMOUS_LABEL in (record.labels or {})
         if not (include_named or is_anonymous) or not passes_label_filters(
             record.labels or {}, filters
@@ -50,7 +47,7 @@ async def prune(
         size = await env.disk.usage(record.name)
         try:
             await remove(env, record.name, check=check)
-        except (Conflict, NotFound):
+        except (Conflict, NotFound, PermissionDenied):  # its name has passed to another owner
             continue
         removed.append(record.name)
         reclaimed_bytes += size

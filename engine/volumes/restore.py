@@ -6,7 +6,6 @@ from collections.abc import Collection
 
 import structlog
 
-from api.access.unrestricted import UNRESTRICTED
 from api.errors import SkepError
 from engine.volumes.env import VolumesEnv
 from process.lazy_imports import lazy_imports
@@ -30,7 +29,7 @@ async def restore(env: VolumesEnv) -> None:
         await env.disk.unmount(record.name)
         await env.disk.remove(record.name)
         await env.store.drop(record.name)
-    for record in env.store.select_local(UNRESTRICTED):
+    for record in env.store.list_local():
         try:
             await env.disk.create(record.name)
         except SkepError as error:

@@ -12,7 +12,6 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from api.errors import NoSuchVolume
-from engine.core.owners import Stacks, is_selected
 from engine.ports.records import RecordChange, RecordKind, Records
 from engine.volumes.record import VolumeRecord
 
@@ -32,6 +31,11 @@ class VolumeStore:
         # A lock exists while it is held or waited for.
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
+    @property
+    def whole(self) -> VolumeStore:
+        """The node's store, also in a user's view: for the bookkeeping of plugins."""
+        return self
+
     async def load(self) -> None:
         """Read all volumes from the records."""
         documents = await self._records.load("plugin volume") | await self._records.load("volume")
@@ -47,11 +51,9 @@ class VolumeStore:
             key=lambda record: record.name,
         )
 
-    def select_local(self, stacks: Stacks) -> list[VolumeRecord]:
-        """Return the local volumes of some stacks, sorted by name."""
-        return [
-            record for record in self.all() if record.is_local and is_selected(record.stack, stacks)
-        ]
+    def list_local(self) -> list[VolumeRecord]:
+        """Return the local volumes, sorted by name."""
+        return [record for record in self.all() if record.is_local]
 
     def interrupted_removals(self) -> list[VolumeRecord]:
         """Return the local volumes whose removal was interrupted."""

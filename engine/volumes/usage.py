@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from api.access.unrestricted import UNRESTRICTED
 from api.types.volumes import Volume, VolumeUsage
-from engine.core.owners import Stacks
 from engine.volumes.env import VolumesEnv
 from engine.volumes.inspect import to_api
 
 
-async def usage(env: VolumesEnv, stacks: Stacks = UNRESTRICTED) -> list[Volume]:
+async def usage(env: VolumesEnv) -> list[Volume]:
     """Return every local volume with its size in bytes and its reference count."""
     volumes: list[Volume] = []
-    for record in env.store.select_local(stacks):
+    for record in env.store.list_local():
         size = await env.disk.usage(record.name)
         usage_data = VolumeUsage(RefCount=len(env.store.references(record.name)), Size=size)
         volumes.append(to_api(env, record, usage_data))

@@ -94,7 +94,7 @@ async def _sync(env: VolumesEnv, plugin: VolumePlugin) -> dict[str, str]:
         )
     owned = {}
     for name in [record.name for record in store.list_plugin_volumes()]:
-        record = store.find(name)
+        record = store.whole.find(name)
         if record is None or not is_same_driver(record.driver, plugin.name):
             continue
         if name in volumes:
