@@ -62,7 +62,7 @@ class SELinux:
         used = [other.mount_label for other in env.store.whole.all()]
         self._last_level, level = find_free_level(self._last_level + 1, used)
         modes = (record.host_config.PidMode, record.host_config.IpcMode)
-        owners = map(env.store.resolve, filter(None, map(joined_container, modes)))
+        owners = map(env.store.whole.resolve, filter(None, map(joined_container, modes)))
         joined = [ContainerLabels(owner.process_label, owner.mount_label) for owner in owners]
         labels = choose_labels(record.host_config, self._defaults, level, joined)
         for label in filter(None, labels):
