@@ -92,7 +92,7 @@ def find_network_owner(env: ContainersEnv, record: ContainerRecord) -> Container
     seen = set()
     while (ref := joined_container(record.host_config.NetworkMode)) and record.id not in seen:
         seen.add(record.id)
-        record = env.store.resolve(ref)
+        record = env.store.whole.resolve(ref)
     return record
 
 

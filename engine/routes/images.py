@@ -20,6 +20,7 @@ from api.http.bodies import (
     StreamResponse,
     while_connected,
 )
+from api.http.principals import get_rights
 from api.http.query import Form, Query
 from api.http.routing import Router
 from api.progress import error_line

@@ -146,7 +146,7 @@ class _Snapshotter:
         return Path("/roots") / container_id
 
     def driver_data(self, container_id: str, chain_ids: Sequence[str]) -> dict[str, str]:
-        return {"UpperDir": f"/roots/{container_id}/upper"}
+        return {"UpperDir": f"/roots/{container_id}/upper", "LowerDir": "/layers"}
 
     async def usage(self, container_id: str) -> int:
         return 10

@@ -126,7 +126,8 @@ async def test_link_on_the_default_bridge_is_only_a_name(api):
     app_id = await api.run("alice", "app", HostConfig={"Links": ["db:sql"]})
 
     assert "hunter2" not in str(api.daemon.bundles.specs[app_id])
-    assert api.env.networks.store.view(app_id).links == {"sql": "db"}
+    bridge_id = api.env.networks.store.get("web.bridge").id
+    assert api.env.networks.store.view(app_id).links == {(bridge_id, "sql"): "db"}
     assert "Links" in await api.refuse_container("carol", HostConfig={"Links": ["db:sql"]})
 
 

@@ -94,6 +94,7 @@ def test_routes_get_environments_only_from_their_dependencies():
     readers = [str(path.relative_to(ROOT)) for path in ROUTES if pattern.search(path.read_text())]
 
     assert readers == [
+        "agent/routes/compatibility.py",  # reads the settings and the swarm's status, no store
         "agent/routes/networks.py",
         "engine/routes/envs.py",
         "engine/routes/guards.py",
