@@ -3,6 +3,7 @@
 #   cluster.sh up      create it, or start the nodes that do not run
 #   cluster.sh down    remove it, with all its data
 #   SKEP_CLUSTER_NET      the first three numbers of its /24 network, 10.199.0 by default
+#   SKEP_CLUSTER_ACCESS   if 1, open TLS ports and make two nodes workers, for logins and scopes
 #   SKEP_CLUSTER_CGROUP   the parent cgroup of its containers, skep-cluster by default
 #
 # The nodes share a bridge in a network namespace of its own, and reach the internet through
@@ -14,7 +15,9 @@ name=skep-cluster # of the Docker context, the host's interface and the bridge's
 cgroup=${SKEP_CLUSTER_CGROUP:-$name}
 net=${SKEP_CLUSTER_NET:-10.199.0}
 data=/var/lib/$name
+certs=$data/certs
 run=/run/$name
+has_access=${SKEP_CLUSTER_ACCESS:-0}
 nodes=(1 2 3)
 
 fail() {
@@ -65,10 +68,63 @@ connect_to_internet() { # slirp4netns is the router at .2 and the name server at
     for node in "${nodes[@]}"; do ip -n "$name-$node" route add default via "$net.2"; done
 }
 
+create_certificate() { # KEY_FILE CERTIFICATE_FILE COMMON_NAME [OPTION...]
+    local output
+    output=$(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 825 \
+        -keyout "$certs/$1" -out "$certs/$2" -subj "/CN=$3" "${@:4}" 2>&1) ||
+        fail "openssl could not create $2:" "$output"
+}
+
+create_certificates() {
+    local by_ca=(-CA "$certs/ca.pem" -CAkey "$certs/ca-key.pem" -addext basicConstraints=CA:FALSE)
+    mkdir -p "$certs"
+    create_certificate ca-key.pem ca.pem "$name CA" -addext keyUsage=critical,keyCertSign
+    for node in "${nodes[@]}"; do
+        create_certificate "node$node-key.pem" "node$node.pem" "node$node" "${by_ca[@]}" \
+            -addext extendedKeyUsage=serverAuth \
+            -addext "subjectAltName=DNS:node$node,IP:$(address "$node")"
+    done
+    create_certificate key.pem cert.pem ci "${by_ca[@]}" -addext extendedKeyUsage=clientAuth
+}
+
+open_tls_port() { # NODE: keys that the user has set stay as they are
+    .venv/bin/python - "$data/node$1.json" "$certs" "node$1" <<'END'
+import json, pathlib, sys
+file, certs, node = pathlib.Path(sys.argv[1]), *sys.argv[2:]
+old = json.loads(file.read_text()) if file.exists() else {}
+new = {
+    "hosts": ["tcp://0.0.0.0:2376"], "dashboard": True, "tlsverify": True,
+    "tlscacert": f"{certs}/ca.pem", "tlscert": f"{certs}/{node}.pem", "tlskey": f"{certs}/{node}-key.pem",
+} | old
+if new != old:
+    file.write_text(json.dumps(new, indent=2) + "\n")
+    print("changed")
+END
+}
+
+prepare_access() {
+    local result
+    [ -e "$certs/cert.pem" ] || create_certificates
+    for node in "${nodes[@]}"; do
+        result=$(open_tls_port "$node") || fail "$data/node$node.json is not valid JSON."
+        [ -z "$result" ] || stop_process "$run/node$node.pid"
+    done
+}
+
+list_tcp_flags() { # FILE: --host replaces the file's hosts, so they are repeated as flags
+    .venv/bin/python - "$1" <<'END' 2>/dev/null || true # the daemon reports a damaged file
+import json, sys
+for host in json.load(open(sys.argv[1], "rb")).get("hosts") or ():
+    if host.startswith("tcp://"):
+        print(f"--host={host}")
+END
+}
+
 start_node() {
-    local node=node$1
+    local node=node$1 tcp_flags
     mkdir -p "$data" "$run/$node"
     [ -e "$data/$node.json" ] || echo '{}' >"$data/$node.json"
+    mapfile -t tcp_flags < <(list_tcp_flags "$data/$node.json")
     # The shell is process 1 of the node: when it exits, the kernel kills the node's containers and
     # drops their mounts, as a power cut would.
     # shellcheck disable=SC2016 # the inner shell expands these
@@ -80,7 +136,8 @@ start_node() {
             ulimit -n "$(ulimit -Hn)"
             "${@:3}" &
             wait $!' - "$node" "$run" \
-        .venv/bin/skep daemon --host "unix://$run/$node.sock" --config-file "$data/$node.json" \
+        .venv/bin/skep daemon --host "unix://$run/$node.sock" "${tcp_flags[@]}" \
+        --config-file "$data/$node.json" \
         --data-root "$data/$node" --exec-root "$run/$node" --pidfile "$run/$node/skep.pid" \
         --cgroup-parent "/$cgroup" >>"$data/$node.log" 2>&1 </dev/null &
     echo $! >"$run/$node.pid"
@@ -115,6 +172,17 @@ wait_for_swarm() {
     echo "Not all nodes are ready; their logs are in $data." >&2
 }
 
+make_workers() { # a scope runs nothing on managers
+    for node in "${nodes[@]:1}"; do
+        on_node 1 node demote "node$node" >/dev/null
+        for _ in $(seq 240); do
+            [ "$(on_node "$node" info --format '{{.Swarm.ControlAvailable}}')" = true ] || break
+            sleep 0.25
+        done
+    done
+    wait_for_swarm
+}
+
 import_images() {
     local archive=$run/web.tar
     packaging/demo_rootfs.sh >"$archive"
@@ -137,6 +205,7 @@ up() {
         trap 'down >/dev/null' EXIT
     fi
     [ -e "/run/netns/$name" ] || create_network
+    [ "$has_access" = 0 ] || prepare_access
     for node in "${nodes[@]}"; do is_running "$run/node$node.pid" || start_node "$node"; done
     for node in "${nodes[@]}"; do wait_for_node "$node"; done
     if [ -n "$is_new" ]; then
@@ -149,6 +218,7 @@ up() {
         "$docker" context create "$name" --description "Skep's three nodes on this machine" \
             --docker "host=unix://$run/node1.sock" >/dev/null 2>&1
     wait_for_swarm
+    [ "$has_access" = 0 ] || make_workers
     on_node 1 node ls
     cat <<END
 
@@ -159,6 +229,11 @@ For docker alone:
   docker context use $name
 To remove it: make down
 END
+    if [ -e "$certs/cert.pem" ]; then
+        echo "The nodes' TLS port is 2376. Its CA is $certs/ca.pem."
+    else
+        echo "For logins, scopes and the hosted dashboard: make cluster SKEP_CLUSTER_ACCESS=1"
+    fi
 }
 
 stop_process() { # PIDFILE

@@ -40,6 +40,7 @@ else
     need ca-certificates test -d /etc/ssl/certs
     need haproxy has_server haproxy
     if [ "$purpose" != run ]; then need slirp4netns has slirp4netns; fi
+    if [ "$purpose" = cluster ]; then need openssl has openssl; fi
 fi
 if [ "$purpose" = bench ]; then
     need wrk has wrk

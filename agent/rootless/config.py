@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from msgspec import Struct
 
 from agent.rootless.core.options import apply_rootless_defaults
-from agent.startup.config import DaemonConfig, build_config, read_file
+from agent.startup.config import DaemonConfig, build_config, build_with_flags, read_file
 from agent.startup.origin import read_origin
 from client.connection.rootless import SOCKET_NAME, find_runtime_dir, get_xdg_dir
 
@@ -53,7 +54,11 @@ def locate_config(file: Path | None, flags: dict[str, Any]) -> ConfigSource:
 def read_rootless_config(source: ConfigSource) -> DaemonConfig:
     """Read the file, and apply flags and defaults. Errors: InvalidConfiguration, NeedsRoot."""
     path = Path(source.file or Path(source.config_dir, "daemon.json"))
-    values = {**read_file(path, must_exist=bool(source.file)), **source.flags}
+    values = read_file(path, must_exist=bool(source.file))
+    return build_with_flags(values, source.flags, path, partial(_build, source, path))
+
+
+def _build(source: ConfigSource, path: Path, values: dict[str, Any]) -> DaemonConfig:
     build_config(values, path)  # validates the types
     values = apply_rootless_defaults(
         values, data_root=source.default_data_root, socket=Path(source.runtime_dir, SOCKET_NAME)

@@ -89,11 +89,49 @@ def read_config(
     Errors:  InvalidConfiguration.
     """
     path = file or DEFAULT_FILE
-    config = build_config({**read_file(path, must_exist=must_exist), **flags}, path, read_origin)
+    config = build_with_flags(
+        read_file(path, must_exist=must_exist),
+        flags,
+        path,
+        lambda values: build_config(values, path, read_origin),
+    )
     if file is None or file.exists():
         return config
     warning = f"config-file: {file} does not exist; only flags and defaults are used"
     return replace(config, warnings=(warning, *config.warnings))
+
+
+def build_with_flags(
+    file_values: Mapping[str, Any],
+    flags: Mapping[str, Any],
+    file: Path,
+    build: Callable[[dict[str, Any]], DaemonConfig],
+) -> DaemonConfig:
+    """Build from a file's values and the flags. Warnings and errors name the keys that flags hide.
+
+    Errors:  InvalidConfiguration.
+    """
+    notes = [
+        f"{key}: a flag of the command line overrides this key of {file}"
+        for key, value in flags.items()
+        if _is_hidden(key, file_values.get(key), value)
+    ]
+    try:
+        config = build({**file_values, **flags})
+    except InvalidConfiguration as error:
+        if not notes:
+            raise
+        raise InvalidConfiguration("\n".join([error.message, *notes])) from error
+    return replace(config, warnings=(*notes, *config.warnings))
+
+
+def _is_hidden(key: str, in_file: object, in_flag: object) -> bool:
+    """Return whether a flag takes away anything that the file sets."""
+    if isinstance(in_file, list) and isinstance(in_flag, list):
+        return any(item not in in_flag for item in in_file)
+    if isinstance(in_file, dict) and isinstance(in_flag, dict):
+        return any(in_flag.get(name) != item for name, item in in_file.items())
+    return in_file is not None and not _is_empty(key, in_file) and in_file != in_flag
 
 
 def read_file(file: Path, *, must_exist: bool = False) -> dict[str, Any]:

@@ -69,6 +69,13 @@ def _add_login_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="DURATION",
         help="lifetime of the certificate, at most 24h (default: 12h, or the provider's setting)",
     )
+    parser.add_argument(
+        "--worker",
+        action="append",
+        default=[],
+        metavar="ADDRESS",
+        help="also write a context for this node's TLS port, for docker run, compose and builds",
+    )
     parser.add_argument("--use", action="store_true", help="make the context the current one")
     parser.add_argument(
         "--force", action="store_true", help="replace another context with the same name"
@@ -77,6 +84,12 @@ def _add_login_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _log_in(args: argparse.Namespace) -> int:
     context, endpoint, previous = _choose_target(args)
+    workers = _choose_workers(args, context, is_renewal=bool(previous.Host))
+    if _only_adds_workers(args, previous):
+        _write_workers(args, context, workers)
+        if args.use:
+            context.make_current()
+        return ExitCode.OK
     ca_file = _choose_ca_file(args, context if previous.Host else None)
     ca = _read_ca(ca_file)
     context.check_writable()
@@ -87,12 +100,59 @@ def _log_in(args: argparse.Namespace) -> int:
     _check_connection(api)
     response, provider = _request_certificate(api, args, request, previous)
     login = LoginRecord(str(endpoint), response.User, response.Expires, provider)
+    if not previous.Host:  # they belong to the login that this one replaces
+        _remove_workers(args, context)
     context.write(login, key, response.Certificate, ca)
     if args.use:
         context.make_current()
     print_warnings(response.Warnings)
     print_lines(_describe_login(args, context, login))
+    _write_workers(args, context, workers)
     return ExitCode.OK
+
+
+def _only_adds_workers(args: argparse.Namespace, previous: LoginRecord) -> bool:
+    """Return whether the present certificate serves, so that the user needs no new proof."""
+    has_proof = args.token_stdin or args.flow or args.id_token_file or args.provider
+    is_login = has_proof or args.address or args.host or args.ttl or args.tlscacert
+    return bool(args.worker) and not is_login and previous.Expires > time.time()
+
+
+def _choose_workers(
+    args: argparse.Namespace, login: LoginContext, *, is_renewal: bool
+) -> dict[str, str]:
+    """Return the address of each worker's context, by its name. Errors: Conflict."""
+    existing = login.list_workers()
+    workers = dict(existing) if is_renewal else {}
+    for endpoint in map(_parse_address, args.worker):
+        name = f"{login.name}-{_derive_name(endpoint)}"
+        is_foreign = LoginContext(get_config_dir(args), name).exists() and name not in existing
+        if is_foreign and not args.force:
+            raise Conflict(f'the context "{name}" exists: replace it with --force')
+        workers[name] = str(endpoint)
+    return workers
+
+
+def _write_workers(args: argparse.Namespace, login: LoginContext, workers: dict[str, str]) -> None:
+    config_dir = get_config_dir(args)
+    new_hosts = {str(_parse_address(address)) for address in args.worker}
+    for name, host in workers.items():
+        LoginContext(config_dir, name).write_worker(login, host)
+        print_lines([f"For containers and builds on {host}: docker --context {name}"])
+        if host in new_hosts:
+            try:
+                ApiClient(read_context_endpoint(config_dir, name)).call("GET", "/version")
+            except SkepError as error:
+                print_warnings([f'the context "{name}" does not work now: {error.message}'])
+
+
+def _remove_workers(args: argparse.Namespace, login: LoginContext) -> None:
+    for name in login.list_workers():
+        LoginContext(get_config_dir(args), name).remove()
+
+
+def _derive_name(endpoint: Endpoint) -> str:
+    return re.sub(r"[^a-zA-Z0-9.-]+", "-", endpoint.host).strip("-")
 
 
 def _check_connection(api: ApiClient) -> None:
@@ -183,7 +243,7 @@ def _choose_target(args: argparse.Namespace) -> tuple[LoginContext, Endpoint, Lo
         context, previous = _find_login(args, "name a manager: `skep login ADDRESS`")
         return context, _parse_address(previous.Host), previous
     endpoint = _parse_address(address)
-    name = args.context or re.sub(r"[^a-zA-Z0-9.-]+", "-", endpoint.host).strip("-")
+    name = args.context or _derive_name(endpoint)
     context = LoginContext(get_config_dir(args), name)
     login = context.read_login()
     if login is not None and login.Host == str(endpoint):
@@ -199,6 +259,8 @@ def _choose_target(args: argparse.Namespace) -> tuple[LoginContext, Endpoint, Lo
 def _find_login(args: argparse.Namespace, advice: str) -> tuple[LoginContext, LoginRecord]:
     name = choose_context(args)
     context = None if name == DEFAULT_CONTEXT else LoginContext(get_config_dir(args), name)
+    if context is not None and (worker := context.read_worker()):
+        context = LoginContext(get_config_dir(args), worker.Login)
     login = None if context is None else context.read_login()
     if context is None or login is None:
         raise NotFound(f'`skep login` did not create the context "{name}": {advice}')
@@ -259,6 +321,7 @@ def _log_out(args: argparse.Namespace) -> int:
                 f"{reason}\nTry again, or remove only the context with --force."
             ) from error
         print_warnings([reason])
+    _remove_workers(args, context)
     context.remove()
     print_lines([f'Logged out of {login.Host}, and removed the context "{context.name}".'])
     return ExitCode.OK
@@ -283,11 +346,15 @@ LOGIN = Command(
     "The context "
     "has the manager's host name, unless --context gives another. --tlscacert FILE names the CA "
     "that verifies the manager, instead of the system's CAs. Without an address, the command "
-    "renews the login of the current context.",
+    "renews the login of the current context.\n\n"
+    "Services and stacks need a manager; containers and builds run on the node that docker is "
+    "connected to. --worker writes a context CONTEXT-HOST for such a node, which renewals and "
+    "`skep logout` include. Without an address it adds the context to the current login.",
     examples=(
         "skep login node1 --tlscacert ca.pem --context prod --use",
         "skep login node1:2376 --token-stdin < token.txt",
         "skep login node1 --provider corp --flow device",
+        "skep login --worker node3",
         "skep login",
     ),
     add_arguments=_add_login_arguments,

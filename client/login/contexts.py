@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -17,6 +17,7 @@ from client.docker_config import DEFAULT_CONTEXT, get_context_dirs, read_json
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.+-]+")  # Docker's rule
 _LOGIN_KEY = "SkepLogin"
+_WORKER_KEY = "SkepWorker"
 
 
 class LoginRecord(Struct, frozen=True):
@@ -26,6 +27,16 @@ class LoginRecord(Struct, frozen=True):
     User: str = ""
     Expires: int = 0
     Provider: str = ""
+
+
+class WorkerRecord(Struct, frozen=True):
+    """The mark of a context for another node, with the certificate of the context `Login`."""
+
+    Host: str
+    Login: str
+
+
+_Record = TypeVar("_Record", LoginRecord, WorkerRecord)
 
 
 class LoginContext:
@@ -49,12 +60,34 @@ class LoginContext:
 
     def read_login(self) -> LoginRecord | None:
         """Return the last login; None if the context is missing, or not the one that it wrote."""
-        content = read_json(self._meta_dir / "meta.json", dict[str, Any]) or {}
-        try:
-            login = msgspec.convert(content["Metadata"][_LOGIN_KEY], LoginRecord)
-            return login if login.Host == content["Endpoints"]["docker"]["Host"] else None
-        except (KeyError, TypeError, msgspec.ValidationError):
-            return None
+        return _read_mark(self._meta_dir, _LOGIN_KEY, LoginRecord)
+
+    def read_worker(self) -> WorkerRecord | None:
+        """Return the context's mark, if it is one that `write_worker` wrote."""
+        return _read_mark(self._meta_dir, _WORKER_KEY, WorkerRecord)
+
+    def list_workers(self) -> dict[str, str]:
+        """Return the address of each context that shares this login's certificate, by name."""
+        workers = {}
+        for directory in sorted(self._meta_dir.parent.glob("*")):
+            with suppress(SkepError):  # another program's context may be damaged
+                worker = _read_mark(directory, _WORKER_KEY, WorkerRecord)
+                if worker is not None and worker.Login == self.name:
+                    content = read_json(directory / "meta.json", dict[str, Any]) or {}
+                    workers[str(content.get("Name"))] = worker.Host
+        return workers
+
+    def write_worker(self, login: LoginContext, host: str) -> None:
+        """Create or replace the context, for `host`, with the present files of a login."""
+        ca_file = login.tls_dir / "ca.pem"
+        with self._translate_errors():
+            key, certificate = ((login.tls_dir / n).read_text() for n in ("key.pem", "cert.pem"))
+            ca = ca_file.read_bytes() if ca_file.exists() else None
+        mark = {
+            "Description": f"Skep node of {login.name}",
+            _WORKER_KEY: WorkerRecord(host, login.name),
+        }
+        self._write(host, mark, key, certificate, ca)
 
     def check_writable(self) -> None:
         """Fail now if `write` would, before a one-time token is used up. Errors: SkepError."""
@@ -69,10 +102,16 @@ class LoginContext:
 
     def write(self, login: LoginRecord, key: str, certificate: str, ca: bytes | None) -> None:
         """Create or replace the context. Without `ca`, the system's CAs verify the server."""
+        mark = {"Description": f"Skep login of {login.User}", _LOGIN_KEY: login}
+        self._write(login.Host, mark, key, certificate, ca)
+
+    def _write(
+        self, host: str, mark: Mapping[str, object], key: str, certificate: str, ca: bytes | None
+    ) -> None:
         metadata = {
             "Name": self.name,
-            "Metadata": {"Description": f"Skep login of {login.User}", _LOGIN_KEY: login},
-            "Endpoints": {"docker": {"Host": login.Host, "SkipTLSVerify": False}},
+            "Metadata": mark,
+            "Endpoints": {"docker": {"Host": host, "SkipTLSVerify": False}},
         }
         files = {
             **({} if ca is None else {self.tls_dir / "ca.pem": ca}),
@@ -120,6 +159,15 @@ class LoginContext:
             yield
         except OSError as error:
             raise SkepError(f'cannot change the context "{self.name}": {error}') from error
+
+
+def _read_mark(meta_dir: Path, key: str, kind: type[_Record]) -> _Record | None:
+    content = read_json(meta_dir / "meta.json", dict[str, Any]) or {}
+    try:
+        mark = msgspec.convert(content["Metadata"][key], kind)
+        return mark if mark.Host == content["Endpoints"]["docker"]["Host"] else None
+    except (KeyError, TypeError, msgspec.ValidationError):
+        return None
 
 
 def _replace_files(files: Mapping[Path, bytes], staging_dir: Path) -> None:

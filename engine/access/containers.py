@@ -59,7 +59,8 @@ class ContainerGuard:
         if scope is not None and not self.env.scopes.may_run(scope.Name):
             raise PermissionDenied(
                 f"the keys 'nodes' and 'managers' of the scope {scope.Name} allow no {kinds} on "
-                "this node: connect to a node that `skep scope ls` allows"
+                "this node: connect to a node that `skep scope ls` allows; "
+                "`skep login --worker HOST` writes a context for it"
             )
 
     def check_entry(self, container_id: str) -> None:

@@ -32,6 +32,12 @@ until docker node ls --format '{{.Hostname}} {{.Status}}' | grep 'node2 Down'; d
 make cluster >/dev/null
 echo "nodes after the restart: $(docker node ls --format '{{.Status}}' | xargs)"
 echo "secrets after the restart: $(docker secret ls --format '{{.Name}}')"
+"""
+_ACCESS_CHECKS = """
+certs=/var/lib/skep-cluster/certs
+curl -s --noproxy '*' --cacert $certs/ca.pem -o /dev/null -w 'dashboard: %{http_code}\\n' \\
+    https://10.199.0.11:2376/dashboard/
+DOCKER_CERT_PATH=$certs skep -H tcp://10.199.0.11:2376 --tlsverify auth whoami
 make down
 """
 _LEFTOVERS = """
@@ -57,7 +63,8 @@ def run_on_fresh_machine(script: str, home: Path) -> str:
 
 @pytest.mark.timeout(400)
 def test_readme_releases_a_canary_on_three_nodes(tmp_path: Path) -> None:
-    script = example("README.md", "first-cluster", {"make down  ": _CHECKS})
+    checks = _CHECKS + example("cluster-setup.md", "access") + _ACCESS_CHECKS
+    script = example("README.md", "first-cluster", {"make down  ": checks})
 
     output = run_on_fresh_machine(script + _LEFTOVERS, tmp_path)
 
@@ -67,6 +74,8 @@ def test_readme_releases_a_canary_on_three_nodes(tmp_path: Path) -> None:
     assert "reached from a container\n" in output
     assert "nodes after the restart: Ready Ready Ready\n" in output
     assert "secrets after the restart: greeting\n" in output
+    assert "alice runs a container\n" in output
+    assert ("dashboard: 200\n" in output, "cert:ci" in output) == (True, True)
     assert output.endswith("left: .\n")
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 import shutil
 import signal
@@ -94,11 +95,33 @@ def test_manual_adds_a_user_who_logs_in_and_out(swarm: Cluster, container: str) 
 
     output = run_on_laptop(follower, example("login.md", "login", {"node1": follower.address}))
     listing = run_on_laptop(follower, example("login.md", "worker", {"node3": worker.address}))
+    variables = example("login.md", "worker-variables", {"node3": worker.address})
+    assert container[:12] in run_on_laptop(follower, variables)
     run_on_laptop(follower, example("login.md", "logout"))
 
     assert ("shop_web" in output, "alice" in output, container[:12] in listing) == (True,) * 3
     assert run_on_laptop(follower, "docker context ls -q") == "default\n"
     assert swarm[0].get("/cluster/access/credentials?user=alice") == []
+
+
+def test_renewal_and_logout_include_the_context_of_a_worker(swarm: Cluster) -> None:
+    _, follower, worker = swarm
+    shell.run(follower, "skep user create wes --group shop; skep token create --user wes > wes")
+    commands = f"""
+        skep login {follower.address} --tlscacert ca.pem --context wes --token-stdin \\
+            --worker {worker.address} < wes
+        export DOCKER_CONTEXT=wes-{worker.address}
+        skep login --token-stdin < wes
+        echo "certificates: $(sha256sum laptop/contexts/tls/*/*/cert.pem | cut -c-64 | uniq -c)"
+        echo "node: $(docker info --format '{{{{.Name}}}}')"
+        skep logout
+        echo "left: $(DOCKER_CONTEXT= docker context ls -q)"
+    """
+
+    output = run_on_laptop(follower, commands)
+
+    assert re.search(r"certificates: +2 \w+\nnode: host2\n", output), output
+    assert output.endswith("left: default\n")
 
 
 def test_manual_uses_a_token_with_skep_curl_and_docker_py(swarm: Cluster) -> None:

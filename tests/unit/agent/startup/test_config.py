@@ -36,6 +36,33 @@ def test_flags_win_over_the_file(tmp_path: Path) -> None:
     assert (9000, True) == (settings.mtu, settings.debug)
 
 
+@pytest.mark.parametrize(
+    ("in_file", "flags", "hidden"),
+    [
+        ({"mtu": 1400, "debug": True}, {"mtu": 9000, "debug": True}, ["mtu"]),
+        ({"labels": ["a=1"]}, {"labels": ["b=2"]}, ["labels"]),
+        ({"labels": ["a=1"]}, {"labels": ["b=2", "a=1"]}, []),
+        ({"proxies": {"no-proxy": "a"}}, {"proxies": {"http-proxy": "http://b"}}, ["proxies"]),
+        ({"pidfile": ""}, {"pidfile": "/run/x.pid", "mtu": 9000}, []),
+    ],
+)
+def test_key_that_a_flag_hides_has_a_warning(
+    tmp_path: Path, in_file: dict[str, Any], flags: dict[str, Any], hidden: list[str]
+) -> None:
+    file = _file(tmp_path, in_file)
+
+    assert list(read_config(file, flags).warnings) == [
+        f"{key}: a flag of the command line overrides this key of {file}" for key in hidden
+    ]
+
+
+def test_error_names_the_key_that_a_flag_hides(tmp_path: Path) -> None:
+    file = _file(tmp_path, {"hosts": ["tcp://0.0.0.0:2376"], "dashboard": True})
+
+    with pytest.raises(InvalidConfiguration, match=r"needs a TLS port.*\nhosts: a flag"):
+        read_config(file, {"hosts": ["unix:///run/node.sock"]})
+
+
 def test_keys_of_the_swarm_are_understood() -> None:
     config = build_config(
         {"swarm-default-advertise-addr": "eth1", "node-generic-resources": ["gpu=UUID1", "ssd=2"]}
