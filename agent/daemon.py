@@ -38,6 +38,7 @@ from api.http.server_tls import ServerTls
 from api.plugins.authorization.gate import PluginGate
 from api.plugins.names import EXEC_ROOT_VARIABLE
 from api.types.access import AccessScope
+from engine.containers.restore import wait_for_boot_starts
 from engine.settings import LiveSettings, Settings
 from engine.system.env import SystemEnv
 from engine.system.reload import publish_reload
@@ -142,6 +143,7 @@ async def _serve(
     if not swarm.membership.status.in_swarm:  # an operator may have removed the swarm's directory
         await engine.containers.trust.set_swarm_policy(b"")
         await swarm.access.set_enabled(is_enabled=False)
+    await wait_for_boot_starts(engine.containers, swarm.membership.wait_for_networks)
     headers = build_default_headers(installed_version())
     shortcut = swarm_wiring.create_shortcut(swarm, live_settings)
     server = ApiServer(_add_dashboard(app, swarm), listeners, headers, shortcut)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -26,6 +27,7 @@ from agent.startup.config import DaemonConfig
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.info import SwarmView
 from agent.swarm.networks import NodeNetworksEnv
+from agent.swarm.role_change import wait_for_role_change
 from api.access.control import AccessControl
 from api.audit.recorder import DIRECTORY_NAME
 from api.http.app import Api, LazyRoutes
@@ -117,12 +119,18 @@ def create_shortcut(swarm: SwarmWiring, settings: LiveSettings) -> ManagerShortc
 def install_networks(swarm: SwarmWiring, app: Api, engine: Engine) -> None:
     """Give the network routes their environment."""
     networks = engine.containers.networks
+
+    async def drop_network(network_id: str) -> None:
+        if swarm.membership.node is not None:
+            await swarm.membership.node.overlays.drop_removed_network(network_id)
+
     app.state.node_networks = NodeNetworksEnv(
         networks,
         engine.overlay,
         lambda: swarm.membership.status,
         swarm.membership.wait_for_status,
         swarm.manager,
+        drop_network,
     )
 
 
@@ -200,6 +208,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         swarm.manager,
         find_digest,
         lambda: swarm.access.get_policy() is not None,
+        partial(wait_for_role_change, swarm.membership, swarm.manager, clock),
     )
     app.include_lazily(LAZY_ROUTES)
     app.add_forwarder(lambda inner: ManagerProxy(inner, proxy_env))

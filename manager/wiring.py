@@ -29,6 +29,7 @@ from manager.adapters.manager_client import ManagerClient
 from manager.adapters.membership_client import MembershipClient
 from manager.adapters.prometheus import PrometheusMetrics
 from manager.adapters.raft_transport import GrpcRaftTransport
+from manager.adapters.unlock_key_client import announce_unlock_key
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
 from manager.consensus.consensus import Consensus
@@ -236,9 +237,16 @@ def _wire(
         clock=clock,
         random_below=random.SystemRandom().randrange,
     )
-    autolock = AutolockWatcher(state.keys, store, consensus, clock, auto_unlock)
     status = RaftStatusView(
         node_id, consensus, client, lambda: auto_unlock.error if auto_unlock else "", load.meter
+    )
+    autolock = AutolockWatcher(
+        state.keys,
+        store,
+        consensus,
+        clock,
+        auto_unlock,
+        partial(announce_unlock_key, status, node_id, open_channel),
     )
     image_verifier = LazyImageVerifier(
         options.registry_config or options.socket.with_name(config_file.FILE_NAME),
@@ -260,7 +268,7 @@ def _wire(
             lambda: consensus.leader_address,
             open_channel,
         ),
-        on_unlock_key_shown=autolock.on_key_shown,
+        autolock=autolock,
         id_tokens=LazyIdTokenVerifier(clock),
         open_image_verifier=image_verifier.open,
         rollout_monitor=leader.create_getter(lambda term: term.monitor),

@@ -168,6 +168,11 @@ class _GrpcDispatcher:
         with _translate_unary_errors():
             await self._stub.Pause(wire.PauseRequest(session_id=session_id), timeout=timeout_s)
 
+    async def leave(self, timeout_s: float) -> None:
+        """Announce that this node has left the swarm, and has removed its tasks."""
+        with _translate_unary_errors():
+            await self._stub.Leave(wire.NodeLeaveRequest(), timeout=timeout_s)
+
     async def assignments(self, session_id: str) -> AsyncIterator[AssignmentsMessage]:
         """Yield the node's assignments."""
         call = self._stub.Assignments(

@@ -38,6 +38,10 @@ class ManagerAttachments:
             raise StaticAddressUnsupported
         return AssignedAddresses(attachment.network.ID, ips)
 
-    def release_unused(self) -> None:
+    def release_unused(self, container_id: str) -> None:
         """Notify the overlay sync that a container left a network, so its address is released."""
-        self._overlays.on_detached()
+        self._overlays.on_detached(container_id)
+
+    async def wait_for_release(self, container_id: str | None) -> None:
+        """Wait for the requested releases of a container, or of all."""
+        await self._overlays.wait_for_release(container_id)

@@ -2,7 +2,8 @@
 
 This uses the connection pool of `ManagerHttp`. The manager proxy handles a request instead if it
 has a chunked or large body, is an upgrade or a stream, has an escaped path or an Authorization
-header, finds no idle connection, or arrives while the local manager is unavailable.
+header, updates a node (the proxy waits for a role change), finds no idle connection, or arrives
+while the local manager is unavailable.
 """
 
 from __future__ import annotations
@@ -69,7 +70,9 @@ class ManagerShortcut:
 def _is_eligible(method: bytes, path: bytes) -> bool:
     """Return whether the manager serves a request, with a response of bounded size."""
     match = find_operation(method.decode(), path.decode())
-    return match is not None and match[0].is_forwarded and match[0].transfer is Transfer.BUFFERED
+    if match is None or match[0].route == "POST /nodes/{id}/update":
+        return False
+    return match[0].is_forwarded and match[0].transfer is Transfer.BUFFERED
 
 
 class _Relay(asyncio.Protocol):

@@ -33,12 +33,14 @@ from api.types.overlay import (
 from process.backoff import Backoff
 from process.clock import Clock
 from process.notifier import Notifier
+from process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 
 _DROP_INTERVAL_S = 2.0
 _RESYNC_BACKOFF = Backoff(initial_s=2.0, max_s=60.0)
 _RELEASE_INTERVAL_S = 0.5
+_RELEASE_TIMEOUT_S = 5.0
 # A retired target is a task that no longer gets new connections. Its unanswered TCP flows
 # (conntrack entries) are deleted at the next poll; its UDP flows are moved to another target after
 # 15 to 30 polls.
@@ -80,12 +82,16 @@ class OverlaySync:
         self._announced_ids: set[str] = set()
         self._pin_counts: Counter[str] = Counter()
         self._release_needed = asyncio.Event()
+        self._release_awaited = asyncio.Event()
+        self._unreleased: Counter[str] = Counter()  # the requested releases, by container id
+        self._changed = Notifier()
         self._session: tuple[DispatcherClient, str] | None = None
         self._attaches_in_flight = 0
         self._awaiting_instance: set[tuple[str, str]] = set()
         self._no_attach_pending = asyncio.Event()
         self._no_attach_pending.set()
         self._attach_lock = asyncio.Lock()
+        self._drop_lock = asyncio.Lock()
         self._acknowledger = UpdateAcknowledger(data_plane, clock)
         self._gateway = GatewayMonitor(data_plane, clock)
         self.connections = ConnectionCounter(data_plane, clock)
@@ -94,6 +100,10 @@ class OverlaySync:
     def is_connected(self) -> bool:
         """Whether managers send network updates, and accept requests."""
         return self._session is not None
+
+    async def wait_until_connected(self) -> None:
+        """Wait until `is_connected`."""
+        await self._changed.wait_for(lambda: self.is_connected)
 
     def has_route(self, service_id: str) -> bool:
         """Return whether a service has an HTTP route on any network of this node."""
@@ -169,9 +179,30 @@ class OverlaySync:
                 self._awaiting_instance.discard(key)
         return attachment
 
-    def on_detached(self) -> None:
+    def on_detached(self, container_id: str) -> None:
         """Record that a container left a network: its addresses are released soon."""
+        self._unreleased[container_id] += 1
         self._release_needed.set()
+
+    async def wait_for_release(self, container_id: str | None) -> None:
+        """Release the addresses of a detached container, or of all, now.
+
+        Without a session or a response, return all the same: the release follows later.
+        """
+
+        def is_done() -> bool:
+            pending = self._unreleased if container_id is None else self._unreleased[container_id]
+            return self._session is None or not pending
+
+        if not is_done():
+            self._release_awaited.set()
+            await wait_first(self._changed.wait_for(is_done), self._clock.sleep(_RELEASE_TIMEOUT_S))
+
+    async def drop_removed_network(self, network_id: str) -> None:
+        """Remove this node's copy of a network now, which the managers have just removed."""
+        if network_id in self._data_plane.network_ids():
+            self._pending_removal.add(network_id)
+            await self._drop(network_id)
 
     async def put(self, network: ClusterNetwork) -> None:
         """Create an overlay network that a task needs. Errors: SkepError.
@@ -284,6 +315,7 @@ class OverlaySync:
             await asyncio.get_running_loop().create_future()
         finally:
             self._session = None
+            self._changed.notify()
         raise SessionClosed
 
     async def _apply_stream(
@@ -301,6 +333,7 @@ class OverlaySync:
         try:
             while (update := await inbox.next()) is not None:
                 self._session = dispatcher, session_id
+                self._changed.notify()
                 if not await self.apply_update(update) and resync is None:
                     resync = asyncio.ensure_future(self._close_later(inbox, resync_after_s))
                 await self._acknowledger.confirm(dispatcher, session_id, update.sequence)
@@ -323,10 +356,11 @@ class OverlaySync:
         self._release_needed.set()
         while True:
             await self._release_needed.wait()
+            self._release_awaited.clear()
             if self._session is not None:
                 async with self._attach_lock:
                     await self._release_unused_addresses(dispatcher, session_id)
-            await self._clock.sleep(_RELEASE_INTERVAL_S)
+            await wait_first(self._clock.sleep(_RELEASE_INTERVAL_S), self._release_awaited.wait())
 
     async def _release_unused_addresses(
         self, dispatcher: DispatcherClient, session_id: str
@@ -334,6 +368,7 @@ class OverlaySync:
         # Wait for pending attach calls: their addresses are not listed yet, and would be released.
         await self._no_attach_pending.wait()
         self._release_needed.clear()
+        covered = self._unreleased.copy()
         try:
             await dispatcher.keep_attachments(
                 session_id, self._data_plane.attachments() | self._awaiting_instance
@@ -341,6 +376,8 @@ class OverlaySync:
         except BaseException:
             self._release_needed.set()
             raise
+        self._unreleased -= covered
+        self._changed.notify()
 
     async def _age_flows(self) -> None:
         while True:
@@ -363,14 +400,18 @@ class OverlaySync:
         while True:
             await self._clock.sleep(_DROP_INTERVAL_S)
             for network_id in sorted(self._pending_removal):
-                # Check again: a task may have claimed this network while another was being removed.
-                if network_id not in self._pending_removal or network_id in self._pin_counts:
-                    continue
-                try:
-                    if await self._data_plane.drop(network_id):
-                        self._pending_removal.discard(network_id)
-                except SkepError as error:
-                    log.warning("overlay.not_dropped", network=network_id, error=error.message)
+                await self._drop(network_id)
+
+    async def _drop(self, network_id: str) -> None:
+        async with self._drop_lock:
+            # Check again: a task may have claimed this network while another was being removed.
+            if network_id not in self._pending_removal or network_id in self._pin_counts:
+                return
+            try:
+                if await self._data_plane.drop(network_id):
+                    self._pending_removal.discard(network_id)
+            except SkepError as error:
+                log.warning("overlay.not_dropped", network=network_id, error=error.message)
 
 
 class _UpdateInbox:

@@ -150,6 +150,10 @@ class DispatcherClient(Protocol):
         """Announce that this agent is temporarily unavailable, while its tasks keep running."""
         ...
 
+    async def leave(self, timeout_s: float) -> None:
+        """Announce that this node has left the swarm, and has removed its tasks."""
+        ...
+
     def assignments(self, session_id: str) -> AsyncIterator[AssignmentsMessage]:
         """Yield the node's assignments: a full set first, then incremental changes."""
         ...

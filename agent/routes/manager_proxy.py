@@ -1,7 +1,7 @@
 """Reverse proxy that forwards swarm API requests to the local manager.
 
 Requests and responses pass through unchanged, except that the daemon pins the service images of
-old clients: see `image_pinning`.
+old clients (see `image_pinning`), and holds the response to a role change until it is carried out.
 """
 
 from __future__ import annotations
@@ -27,14 +27,18 @@ from api.http.header_case import canonical_name
 from api.http.hijack import Duplex, UpgradeResponse
 from api.http.principals import build_principal_headers, get_principal
 from api.http.splice import splice
+from api.types.nodes import ROLE_CHANGE_HEADER
 from api.versions import format_version, get_api_version
 
 _PREFIXES = frozenset(get_prefix(row.path) for row in OPERATIONS if row.is_forwarded)
 _METHODS = frozenset({"GET", "POST", "PUT", "DELETE"})
 # Smaller bodies are read completely, and sent together with their request.
 _SMALL_BODY_BYTES = 256 << 10
-# Headers that the daemon itself adds to every response.
-_DAEMON_HEADERS = frozenset({b"api-version", b"docker-experimental", b"ostype", b"server", b"date"})
+_ROLE_CHANGE = ROLE_CHANGE_HEADER.lower().encode()
+# Headers that the daemon itself adds to every response, or that are meant for it.
+_DAEMON_HEADERS = frozenset(
+    {b"api-version", b"docker-experimental", b"ostype", b"server", b"date", _ROLE_CHANGE}
+)
 _NOT_PINNED_WARNING = (
     "with access control, the daemon does not record an image's digest: use API 1.30 or later"
 )
@@ -43,13 +47,17 @@ _SAFE_PATH_CHARACTERS = "/:@!$&'*+(),;=~"
 
 
 class ManagerProxyEnv(Struct, frozen=True):
-    """The proxy's dependencies. `status` is reliable only after `wait_for_status` returns."""
+    """The proxy's dependencies. `status` is reliable only after `wait_for_status` returns.
+
+    `wait_for_role_change` takes the id of a node that was just promoted or demoted.
+    """
 
     status: Callable[[], SwarmStatus]
     wait_for_status: Callable[[], Awaitable[None]]
     manager: LocalManagerClient
     find_digest: DigestResolver
     has_policy: Callable[[], bool] = lambda: False
+    wait_for_role_change: Callable[[str], Awaitable[None]] | None = None
 
 
 class ManagerProxy:
@@ -101,6 +109,14 @@ async def relay_to_manager(
         if response.hijacked is not None:
             return _RelayedUpgrade(response, response.hijacked, stack.pop_all())
         body = response.buffered_body()
+        if env.wait_for_role_change and (node_id := dict(response.headers).get(_ROLE_CHANGE)):
+            # Read it now: a demotion may end the local manager.
+            body = (
+                b"".join([chunk async for chunk in response.iter_chunks()])
+                if body is None
+                else body
+            )
+            await while_connected(request, env.wait_for_role_change(node_id.decode()))
         if warnings and response.status < 300:
             body = body or b"".join([chunk async for chunk in response.iter_chunks()])
             body = with_warnings(body, warnings)

@@ -38,12 +38,16 @@ class SwarmMembership:
         return SwarmStatus(in_swarm=bool(self.error), error=self.error)
 
     async def wait_for_status(self) -> None:
-        """Wait until the node's status is known, shortly after a daemon start.
+        """Wait until the node's status is known, shortly after a daemon start or a role change.
 
         Until then, the status could report a manager as a worker, or a locked manager as unlocked.
         """
         if self.node is not None:
             await self.node.wait_for_status()
+
+    async def wait_for_networks(self) -> bool:
+        """Wait until containers can attach to the swarm's networks; return False if they cannot."""
+        return self.node is not None and await self.node.wait_for_networks()
 
 
 @dataclass(frozen=True, slots=True)

@@ -48,6 +48,7 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
         if node_id:
             await env.remove_tasks(node_id)
         await discard_node(env, node)
+        await node.announce_leave()
 
 
 async def discard_node(env: SwarmEnv, node: SwarmNode) -> None:

@@ -22,7 +22,7 @@ from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from api.errors import Forbidden, NoSuchNetwork, Overloaded, SkepError
 from api.filters import Filters, passes_label_filters
 from api.http.principals import build_principal_headers
-from api.ids import new_id
+from api.ids import new_id, short_id
 from api.labels import check_network_labels
 from api.node_networks import PREDEFINED_NETWORK_IDS
 from api.types.networks import (
@@ -79,9 +79,9 @@ class NodeNetworksEnv:
     """The dependencies of network operations: the engine, and the local manager's API.
 
     `status` is reliable only after `wait_for_status` returns. For a restricted user, `engine` has
-    only the user's networks, `guard` checks new ones, and
-    the manager checks the cluster's for `principal`. `on_forwarded` is
-    called when the manager has responded to a change.
+    only the user's networks, `guard` checks new ones, and the manager checks the cluster's for
+    `principal`. `on_forwarded` is called when the manager has responded to a change.
+    `drop_network` removes the node's copy of a swarm network, by id, unless a container uses it.
     """
 
     engine: NetworksEnv
@@ -89,6 +89,7 @@ class NodeNetworksEnv:
     status: Callable[[], SwarmStatus]
     wait_for_status: Callable[[], Awaitable[None]]
     manager: LocalManagerClient
+    drop_network: Callable[[str], Awaitable[None]]
     guard: NetworkGuard | None = None
     principal: Principal | None = None
     on_forwarded: Callable[[], None] | None = None
@@ -213,7 +214,16 @@ async def remove_node_network(env: NodeNetworksEnv, ref: str) -> None:
         if (record := env.engine.store.find(ref)) is None or record.scope == LOCAL:
             raise NoSuchNetwork(ref)
         _require_manager(env)
+    await env.overlay.state.attachments.wait_for_release(None)
     await _call_manager(env, "DELETE", f"/networks/{quote(ref, safe='')}")
+    await _drop_copies(env, ref)
+
+
+async def _drop_copies(env: NodeNetworksEnv, ref: str) -> None:
+    """Remove the node's copy of a removed network, so that its name and subnet are free."""
+    for record in list(env.engine.store.all()):
+        if record.scope == SWARM and ref in {record.id, short_id(record.id), record.name}:
+            await env.drop_network(record.id)
 
 
 async def prune_node_networks(
@@ -225,6 +235,7 @@ async def prune_node_networks(
     """
     removed = (await prune(env.engine, filters, in_use)).NetworksDeleted or []
     if is_control_available(env.status()) and not filters.get("until", ()):
+        await env.overlay.state.attachments.wait_for_release(None)
         for network in await _call_manager(env, "GET", "/networks", response_type=_NETWORK_LIST):
             if network.Ingress or not passes_label_filters(network.Labels, filters):
                 continue
@@ -232,6 +243,7 @@ async def prune_node_networks(
                 await _call_manager(env, "DELETE", f"/networks/{network.Id}")
             except ManagerHttpError:
                 continue
+            await _drop_copies(env, network.Id)
             removed = [*removed, network.Name]
     return NetworkPruneResponse(removed or None)
 

@@ -40,7 +40,7 @@ from agent.tasks.worker import TaskWorker
 from agent.tunnel.dialer import TunnelDialer
 from api.addresses import local_address
 from api.errors import SkepError, Unavailable
-from api.types.nodes import NodeDescription
+from api.types.nodes import NodeDescription, NodeRole
 from process.backoff import Backoff
 from process.clock import Clock
 from process.error_groups import first_error
@@ -52,7 +52,7 @@ if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a
 log = structlog.get_logger(__name__)
 
 _EVENTS_RETRY_S = 1.0
-# How long requests wait for the local manager after a daemon start, as with Docker.
+# How long requests wait for the local manager after a daemon start or a change of role.
 _STATUS_TIMEOUT_S = 20.0
 _JOIN_BACKOFF = Backoff(initial_s=0.5, max_s=30.0)
 
@@ -98,6 +98,7 @@ class SwarmNode:
         self._fatal_error = ""
         self._session_error = ""
         self._status_deadline_s = 0.0
+        self._announced_role: NodeRole | None = None
 
     def start(self, mode: StartMode) -> None:
         """Start the node; `wait_ready` returns the outcome."""
@@ -122,6 +123,13 @@ class SwarmNode:
             self._task.cancel()
             await asyncio.wait({self._task})
 
+    async def announce_leave(self) -> None:
+        """Tell the managers, after `stop`, that this node is gone for good, if they respond."""
+        if self._session is not None:
+            await self._session.announce_leave(
+                self.state.advertise if self.status.is_manager else ""
+            )
+
     @property
     def status(self) -> SwarmStatus:
         """The node's swarm status."""
@@ -140,6 +148,11 @@ class SwarmNode:
         if self._session_error and not self._has_session:
             return f"no session with a manager: {self._session_error}"
         return self._env.worker.error_message
+
+    @property
+    def overlays(self) -> OverlaySync:
+        """The node's overlay networks."""
+        return self._env.overlays
 
     @property
     def node_id(self) -> str:
@@ -162,12 +175,20 @@ class SwarmNode:
         return self.status.is_manager and address in own_addresses
 
     async def wait_for_status(self) -> None:
-        """Wait until the local manager's state is known, for a limited time after a start."""
-        if self._status_deadline_s:
+        """Wait a limited time for the local manager's state, after a start or a change of role."""
+        if deadline_s := self._status_deadline_s:
             with suppress(TimeoutError):
-                async with asyncio.timeout_at(self._status_deadline_s):
+                async with asyncio.timeout_at(deadline_s):
                     await self._changed.wait_for(self._is_status_known)
-            self._status_deadline_s = 0.0
+            if self._status_deadline_s == deadline_s:
+                self._status_deadline_s = 0.0
+
+    async def wait_for_networks(self) -> bool:
+        """Wait until the node can attach containers; return False if that needs an operator."""
+        await self._changed.wait_for(lambda: self._has_session or self._needs_operator())
+        if self._has_session:
+            await self._env.overlays.wait_until_connected()
+        return self._has_session
 
     async def wait_ready(self) -> None:
         """Wait until the node has a session and its manager, if any, is serving or locked.
@@ -205,11 +226,16 @@ class SwarmNode:
     def _is_status_known(self) -> bool:
         status = self.status
         has_stopped = self._task is None or self._task.done()
+        if not has_stopped and self._announced_role not in {None, status.role}:
+            return False
         if has_stopped or self.state.pending is not None or status.error:
             return True
         if status.is_manager:
             return status.manager in {ManagerPhase.SERVING, ManagerPhase.LOCKED}
         return status.role is not None
+
+    def _needs_operator(self) -> bool:
+        return bool(self.status.error) or self.status.manager is ManagerPhase.LOCKED
 
     def _is_ready_or_stopped(self) -> bool:
         if self._task is None or self._task.done():
@@ -379,6 +405,9 @@ class SwarmNode:
         self._has_session = True
         self._membership_error = ""
         certificates = self._env.certificates
+        if message.role not in {self._announced_role, certificates.role}:
+            self._status_deadline_s = asyncio.get_running_loop().time() + _STATUS_TIMEOUT_S
+        self._announced_role = message.role
         await certificates.update_roots(message.roots)
         if message.renew_certificate or message.role is not certificates.role:
             certificates.request_renewal()

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Never
 
@@ -56,6 +57,7 @@ _FAILURES_PER_DETOUR = 4
 _RETURN_WINDOWS = 3
 _STANDBY_CHECK_INTERVAL_S = 300.0
 _PAUSE_TIMEOUT_S = 1.0
+_LEAVE_TIMEOUT_S = 5.0
 
 _Messages = AsyncIterator[SessionMessage | LeaderRedirect]
 
@@ -139,6 +141,30 @@ class ManagerSession:
             await self._dispatcher.pause(self._session_id, _PAUSE_TIMEOUT_S)
         except SkepError as error:
             log.info("session.not_paused", error=error.message)
+
+    async def announce_leave(self, own_address: str) -> None:
+        """Tell the leader, after `run` has ended, that the node has left.
+
+        If that fails, the leader marks the node as down when its heartbeats are missing.
+        own_address:  the address of the node's own manager, which has stopped.
+        """
+        if not self._session_id:
+            return
+        peers = sorted(self.peers.entries, key=lambda peer: -peer.weight)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_LEAVE_TIMEOUT_S):
+                for address in (peer.address for peer in peers if peer.address != own_address):
+                    client = self._open_client(address, self._env.credentials())
+                    try:
+                        await client.leave(_LEAVE_TIMEOUT_S)
+                    except SkepError as error:
+                        log.info(
+                            "session.leave_not_announced", manager=address, error=error.message
+                        )
+                    else:
+                        return
+                    finally:
+                        await client.close()
 
     async def run(self) -> None:
         """Maintain the session, reconnecting with back-off, until cancelled."""

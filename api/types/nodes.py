@@ -9,6 +9,9 @@ from msgspec import Struct, field
 from api.types.objects import ClusterObject, empty_labels
 from api.types.resources import ResourceObject
 
+ROLE_CHANGE_HEADER = "Skep-Role-Change"
+"""Holds the node's id in a manager's response to an update that promotes or demotes the node."""
+
 
 class NodeRole(StrEnum):
     """A node's role."""

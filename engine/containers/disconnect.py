@@ -59,6 +59,7 @@ async def disconnect(env: ContainersEnv, ref: str, request: NetworkDisconnectReq
             await unplug(env.networks, record.id, network_id)
         finally:
             await run_to_completion(sync_record_with_sandbox(env, updated, record))
+    await env.networks.drivers.wait_for_release(container.id, None)
 
 
 def _without(endpoints: Mapping[str, EndpointSettings], name: str) -> dict[str, EndpointSettings]:

@@ -51,3 +51,4 @@ async def kill(env: ContainersEnv, ref: str, signal: str = "") -> None:
             raise KillFailed(ref)
     finally:
         exited.cancel()
+    await env.networks.drivers.wait_for_release(record.id, live.teardown)

@@ -35,15 +35,15 @@ async def remove(
             reason = transition_error(record.state.status, LifecycleEvent.REMOVE, record.id).message
             raise CannotRemove(record.name, reason)
         await terminate(env, record, KILL, _KILL_TIMEOUT_S)
-    async with env.live.get_or_create(record.id).lock:
-        current = env.store.find(record.id)
-        if current is None:
-            return  # AutoRemove has already removed the container
-        try:
-            unregistered = await unregister(env, current, volumes=volumes)
-        except Conflict as error:
-            raise CannotRemove(current.name, error.message) from error
-        await _delete_or_mark_dead(env, unregistered)
+    live = env.live.get_or_create(record.id)
+    async with live.lock:
+        if current := env.store.find(record.id):  # unless AutoRemove has removed the container
+            try:
+                unregistered = await unregister(env, current, volumes=volumes)
+            except Conflict as error:
+                raise CannotRemove(current.name, error.message) from error
+            await _delete_or_mark_dead(env, unregistered)
+    await env.networks.drivers.wait_for_release(record.id, live.teardown)
 
 
 async def _delete_or_mark_dead(env: ContainersEnv, record: ContainerRecord) -> None:

@@ -7,6 +7,8 @@ adopted (live restore), missed exits are recorded, and resources without a recor
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 import structlog
 from msgspec.structs import replace
@@ -42,6 +44,7 @@ log = structlog.get_logger(__name__)
 
 _MAX_CONCURRENT_STARTS = 4
 _CLEANUP_TIMEOUT_S = 10.0
+_BOOT_TIMEOUT_S = 10.0
 
 
 async def restore(env: ContainersEnv) -> None:
@@ -64,6 +67,31 @@ async def restore(env: ContainersEnv) -> None:
         if env.store.find(record.id) is not None:
             start_delivery(env, record)
     _apply_restart_policies(env)
+
+
+async def wait_for_boot_starts(
+    env: ContainersEnv, wait_for_swarm: Callable[[], Awaitable[bool]]
+) -> None:
+    """Wait, for a limited time, for the starts that the restart policies have begun in `restore`.
+
+    wait_for_swarm:  returns True once the managers can assign addresses, False if they cannot.
+    """
+    await env.live.drain("boot:", _BOOT_TIMEOUT_S)
+    waiting = [
+        record.id
+        for record in env.store.all()
+        if record.state.status is Status.EXITED and env.live.get_or_create(record.id).restart_task
+    ]
+    if not waiting:
+        return
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_BOOT_TIMEOUT_S):
+            if not await wait_for_swarm():
+                return
+        semaphore = asyncio.Semaphore(_MAX_CONCURRENT_STARTS)
+        for container_id in waiting:
+            env.live.spawn(_start_now(env, container_id, semaphore), f"boot:{container_id}")
+        await env.live.drain("boot:", _BOOT_TIMEOUT_S)
 
 
 async def shutdown(env: ContainersEnv) -> None:
@@ -238,6 +266,17 @@ async def _start(env: ContainersEnv, container_id: str, semaphore: asyncio.Semap
             )
             if isinstance(error, Unavailable):
                 schedule_start_retry(env, container_id)
+
+
+async def _start_now(env: ContainersEnv, container_id: str, semaphore: asyncio.Semaphore) -> None:
+    """Start a container without waiting for its next retry, unless a retry has started it."""
+    live = env.live.get_or_create(container_id)
+    async with live.lock:
+        if live.restart_task is None:
+            return
+        live.restart_task.cancel()
+        live.restart_task = None
+    await _start(env, container_id, semaphore)
 
 
 async def _finish_auto_remove(env: ContainersEnv, container_id: str) -> None:

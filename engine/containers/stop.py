@@ -53,10 +53,12 @@ async def stop(
         # Prevent a start that the restart policy may have scheduled.
         env.live.get_or_create(record.id).stop_requested = True
         raise AlreadyStopped(record.id)
+    live = env.live.get_or_create(record.id)
     await terminate(
         env, record, signal_number, _stop_timeout_s(env, record) if timeout_s is None else timeout_s
     )
     publish_event(env, record, "stop")
+    await env.networks.drivers.wait_for_release(record.id, live.teardown)
 
 
 async def terminate(

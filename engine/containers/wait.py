@@ -50,6 +50,7 @@ def wait(
             future.cancel()
         if live.readers:
             await asyncio.wait(set(live.readers), timeout=_READERS_TIMEOUT_S)
+        await env.networks.drivers.wait_for_release(record.id, live.teardown)
         current = env.store.find(record.id)
         if current is not None and current.state.error and condition != "removed":
             return ContainerWaitResponse(exit_code, ContainerWaitExitError(current.state.error))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import NamedTuple, Protocol
@@ -124,6 +125,15 @@ class NetworkDriver(Protocol):
         `sandbox` is the record from before the removal. Errors: Internal.
         """
         del sandbox, endpoints
+
+    async def wait_for_release(
+        self, container_id: str, teardown: asyncio.Future[None] | None
+    ) -> None:
+        """Wait until other machines know that a container has left its networks.
+
+        `teardown` closes the sandbox of the container's last run.
+        """
+        return
 
     async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
         """At daemon startup, set up the networks that these sandboxes use; remove leftovers.

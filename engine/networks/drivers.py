@@ -78,6 +78,13 @@ class Drivers:
         for driver in self.all():
             driver.leave(sandbox)
 
+    async def wait_for_release(
+        self, container_id: str, teardown: asyncio.Future[None] | None
+    ) -> None:
+        """Wait until a network that a container has left can be removed, on any node."""
+        for driver in self.all():
+            await driver.wait_for_release(container_id, teardown)
+
     async def after_leave(
         self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]
     ) -> None:

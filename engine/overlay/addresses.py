@@ -6,6 +6,7 @@ The managers assign these addresses. A grant is their response to an attachment 
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 
@@ -19,6 +20,8 @@ from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.networks.record import SWARM, EndpointRecord, NetworkRecord
 from engine.overlay.env import OverlayEnv
 from engine.ports.attachments import AssignedAddresses
+
+_TEARDOWN_TIMEOUT_S = 5.0
 
 
 class AddressMissing(Unavailable):
@@ -76,11 +79,11 @@ async def reserve_addresses(
             )
         yield reserved
     except BaseException:
-        state.attachments.release_unused()
+        state.attachments.release_unused(container_id)
         raise
     else:
         if not grants <= _list_attachments(env, container_id):
-            state.attachments.release_unused()
+            state.attachments.release_unused(container_id)
     finally:
         state.pending_grants -= grants
 
@@ -97,7 +100,20 @@ def release_addresses(
     }
     # Pending grants are released by `reserve_addresses` when its context exits.
     if any((container_id, network_id) not in env.state.pending_grants for network_id in swarm_ids):
-        env.state.attachments.release_unused()
+        env.state.attachments.release_unused(container_id)
+
+
+async def wait_for_release(
+    env: OverlayEnv, container_id: str, teardown: asyncio.Future[None] | None
+) -> None:
+    """Wait until the managers have released the addresses that a container has given up."""
+    if container_id in env.state.preallocated:
+        return
+    networks = (env.store.find(id_) for _, id_ in _list_attachments(env, container_id))
+    if teardown and any(network is not None and network.scope == SWARM for network in networks):
+        # Clients learn of an exit just before its teardown gives up the addresses.
+        await asyncio.wait([teardown], timeout=_TEARDOWN_TIMEOUT_S)
+    await env.state.attachments.wait_for_release(container_id)
 
 
 def _list_attachments(env: OverlayEnv, container_id: str) -> set[tuple[str, str]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
@@ -25,6 +26,7 @@ from engine.overlay.addresses import (
     StaticMacUnsupported,
     release_addresses,
     reserve_addresses,
+    wait_for_release,
 )
 from engine.overlay.balance import rebuild_balancer, remove_balancer
 from engine.overlay.connections import stop_counting_host
@@ -123,6 +125,12 @@ class OverlayDriver(NetworkDriver):
         async with AsyncExitStack() as steps:
             steps.push_async_callback(close_unused_namespaces, self._env, endpoints)
             await delete_flows_to_endpoints(self._env, endpoints)
+
+    async def wait_for_release(
+        self, container_id: str, teardown: asyncio.Future[None] | None
+    ) -> None:
+        """Wait until the managers have released the addresses that a container has given up."""
+        await wait_for_release(self._env, container_id, teardown)
 
     async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
         """Adopt the networks' existing namespaces, create missing ones, remove unused ones."""

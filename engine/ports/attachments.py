@@ -29,8 +29,11 @@ class Attachments(Protocol):
         """
         ...
 
-    def release_unused(self) -> None:
-        """Request the release of addresses that no container uses any more."""
+    def release_unused(self, container_id: str) -> None:
+        """Request the release of the addresses that a container no longer uses."""
+
+    async def wait_for_release(self, container_id: str | None) -> None:
+        """Wait for the requested releases of a container, or of all, while managers respond."""
 
 
 class NoAttachments:
@@ -43,5 +46,8 @@ class NoAttachments:
         del container_id, network, names, addresses
         return None
 
-    def release_unused(self) -> None:
+    def release_unused(self, container_id: str) -> None:
+        """Do nothing."""
+
+    async def wait_for_release(self, container_id: str | None) -> None:
         """Do nothing."""

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from api.access.unrestricted import Unrestricted
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.gateway.core.monitor import RolloutMonitor
+from manager.ports.autolock import Autolock
 from manager.ports.confirmations import NodeConfirmations
 from manager.ports.id_token_verifier import IdTokenVerifier
 from manager.ports.image_verifier import ImageVerifier
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
 class ClusterEnv:
     """The replicated store, Raft members, CAs and logs. `node_id` is this manager's own node.
 
-    `on_unlock_key_shown` is called before a client is shown the unlock key.
     The getters from `rollout_monitor` on return None except on the leader.
     A restricted user's request has its own `store` and `rights`: see access/store.py.
     """
@@ -39,7 +39,7 @@ class ClusterEnv:
     issuer: Issuer
     external_issuer: ExternalIssuer
     logs: ClusterLogs
-    on_unlock_key_shown: Callable[[], None]
+    autolock: Autolock
     id_tokens: IdTokenVerifier
     open_image_verifier: Callable[[], Awaitable[ImageVerifier]]
     rollout_monitor: Callable[[], RolloutMonitor | None] = lambda: None

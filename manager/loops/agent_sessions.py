@@ -17,6 +17,7 @@ from manager.access.core.state import get_access_policy
 from manager.core.compatibility import get_level
 from manager.core.dispatcher.node_status import (
     Registration,
+    mark_left,
     mark_paused,
     mark_ready,
 )
@@ -213,6 +214,13 @@ class AgentSessions:
             return mark_paused(node) if self._table.is_current(node_id, session_id) else node
 
         await self._store.update(partial(change_nodes, [node_id], pause_if_current))
+
+    async def leave(self, node_id: str) -> None:
+        """Mark a node that has left the swarm as down. Errors: NotDone, OutcomeUnknown."""
+        log.info("node.left", node_id=node_id)
+        await self._store.update(partial(change_nodes, [node_id], mark_left))
+        self._detector.forget(node_id)
+        self._end_streams(node_id)
 
     def has(self, node_id: str) -> bool:
         """Return whether a node has a session, even if its connection is broken."""

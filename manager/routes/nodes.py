@@ -10,7 +10,7 @@ from starlette.responses import Response
 from api.http.bodies import EmptyResponse, JsonResponse
 from api.http.lists import PageResponse, describe_list, parse_page
 from api.http.openapi import describe
-from api.types.nodes import DrainRequest, DrainStatus, Node, NodeSpec
+from api.types.nodes import ROLE_CHANGE_HEADER, DrainRequest, DrainStatus, Node, NodeSpec
 from manager.cluster.nodes.inspect import inspect_node
 from manager.cluster.nodes.list import list_nodes
 from manager.cluster.nodes.remove import remove_node
@@ -45,9 +45,10 @@ async def delete_node(ref: str, env: Cluster, query: Query) -> EmptyResponse:
 @router.post("/nodes/{ref}/update")
 async def post_node(
     ref: str, env: Cluster, query: Query, spec: Annotated[NodeSpec, body(NodeSpec)]
-) -> EmptyResponse:
+) -> Response:
     """Replace a node's spec: role, availability, labels."""
-    await update_node(env, ref, parse_object_version("node", query), spec)
+    if node_id := await update_node(env, ref, parse_object_version("node", query), spec):
+        return Response(headers={ROLE_CHANGE_HEADER: node_id})
     return EmptyResponse(200)
 
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
 from typing import Annotated
 
 from fastapi import APIRouter
+from starlette.responses import Response
 
-from api.http.bodies import EmptyResponse, JsonResponse
+from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
 from api.swarm_errors import SwarmNotLocked
 from api.types.swarm import SwarmSpec
 from manager.cluster.swarm.inspect import describe_swarm, inspect_swarm
@@ -16,6 +18,7 @@ from manager.cluster.swarm.update import RotationFlags, update_swarm
 from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster, LocalApi, Manager
 from manager.routes.object_version import parse_object_version
+from process.tasks import run_to_completion
 
 router = APIRouter()
 
@@ -41,9 +44,19 @@ async def post_swarm(
 
 
 @router.get("/swarm/unlockkey")
-async def get_unlock_key(env: Cluster) -> JsonResponse:
+async def get_unlock_key(env: Cluster) -> Response:
     """Show the key that unlocks managers."""
-    return JsonResponse(await reveal_unlock_key(env))
+    key, lock_managers = reveal_unlock_key(env)
+    response = JsonResponse(key)
+    if lock_managers is None:
+        return response
+
+    async def send_and_lock() -> AsyncIterator[bytes]:
+        # The client has the key before any disk needs it, and its command ends after that.
+        yield bytes(response.body)
+        await run_to_completion(lock_managers())
+
+    return StreamResponse(send_and_lock())
 
 
 @router.post("/swarm/leave")

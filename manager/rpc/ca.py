@@ -16,6 +16,8 @@ from pki.certificates import CertificateRole, Identity
 from pki.tokens import format_unlock_key
 from pki.trust import JOINING_IDENTITY
 from protos.skep.v1.ca_pb2 import (
+    AdoptUnlockKeyRequest,
+    AdoptUnlockKeyResponse,
     GetRootCertificateRequest,
     GetRootCertificateResponse,
     GetUnlockKeyRequest,
@@ -88,6 +90,13 @@ class CAService:
         await self._leadership.read_barrier()
         key = get_cluster(self._env.store.view().clusters).unlock_key
         return GetUnlockKeyResponse(unlock_key=format_unlock_key(key) if key else "")
+
+    async def AdoptUnlockKey(
+        self, request: AdoptUnlockKeyRequest, context: ServerCall
+    ) -> AdoptUnlockKeyResponse:
+        """Lock this manager with the key that another manager has shown, or remove its lock."""
+        await self._env.autolock.adopt_locally(request.kek_digest)
+        return AdoptUnlockKeyResponse()
 
     async def _forward_to_leader(
         self, request: IssueNodeCertificateRequest, requester: Identity

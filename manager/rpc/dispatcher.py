@@ -30,6 +30,8 @@ from protos.skep.v1.dispatcher_pb2 import (
     HeartbeatResponse,
     Manager,
     NodeAvailability,
+    NodeLeaveRequest,
+    NodeLeaveResponse,
     NodeRole,
     PauseRequest,
     PauseResponse,
@@ -106,6 +108,14 @@ class DispatcherService:
         sessions = self._require_sessions()
         await sessions.pause(caller().node_id, request.session_id)
         return PauseResponse()
+
+    async def Leave(self, request: NodeLeaveRequest, context: ServerCall) -> NodeLeaveResponse:
+        """Mark the caller's node as down, since it has left the swarm.
+
+        Errors:  NotLeader, NotDone, OutcomeUnknown.
+        """
+        await self._require_sessions().leave(caller().node_id)
+        return NodeLeaveResponse()
 
     def Assignments(
         self, request: AssignmentsRequest, context: ServerCall

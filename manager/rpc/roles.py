@@ -22,6 +22,7 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Dispatcher/Session": _NODES,
     "/skep.v1.Dispatcher/Heartbeat": _NODES,
     "/skep.v1.Dispatcher/Pause": _NODES,
+    "/skep.v1.Dispatcher/Leave": _NODES,
     "/skep.v1.Dispatcher/Assignments": _NODES,
     "/skep.v1.Dispatcher/UpdateTaskStatus": _NODES,
     "/skep.v1.Volumes/Watch": _NODES,
@@ -45,5 +46,6 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.CA/IssueNodeCertificate": _ALL,
     "/skep.v1.CA/NodeCertificateStatus": _ALL,
     "/skep.v1.CA/GetUnlockKey": _MANAGERS,
+    "/skep.v1.CA/AdoptUnlockKey": _MANAGERS,
 }
 """Full method name → the roles that may call it."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING
 
@@ -18,19 +19,22 @@ from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import WatchFilter
 from manager.routes.locked import create_locked_api
 from manager.store.replicated_store import ReplicatedStore
+from pki.keyring import kek_digest
 from pki.tokens import parse_unlock_key
 from process.clock import Clock
-from process.tasks import finish_in_thread
+from process.notifier import Notifier
+from process.tasks import finish_in_thread, wait_first
 
 if TYPE_CHECKING:
     from manager.unlock.auto_unlock import AutoUnlock
 
 log = structlog.get_logger(__name__)
 
-# How long to wait for a client to fetch a new unlock key from this manager before using it anyway.
+# How long to wait for a client to fetch a new unlock key before using it anyway.
 _KEY_FETCH_TIMEOUT_S = 30.0
 # How long a response with the key may take to reach the client.
 _DELIVERY_DELAY_S = 0.2
+_ADOPTION_TIMEOUT_S = 10.0
 _RETRY_INTERVAL_S = 0.5
 
 
@@ -55,11 +59,13 @@ class Unlocker:
 
 
 class AutolockWatcher:
-    """Applies the cluster's unlock key to this manager's keys.
+    """Applies the cluster's unlock key to this manager's keys. Implements `Autolock`.
 
     A manager must not lock its data with a key that nobody has seen: after a power loss at that
-    moment, the cluster could never be unlocked. So it adopts a new key only after returning it to a
-    client, or after a timeout, by which time another manager is assumed to have done so.
+    moment, the cluster could never be unlocked. So it adopts a new key only after some manager has
+    sent it to a client, or after a timeout, in case that manager could not say so.
+
+    `announce` passes the digest of a shown key to the other managers, and waits for them.
     """
 
     def __init__(
@@ -69,19 +75,36 @@ class AutolockWatcher:
         consensus: Consensus,
         clock: Clock,
         auto_unlock: AutoUnlock | None,
+        announce: Callable[[str], Awaitable[None]],
     ) -> None:
         self._keys = keys
         self._store = store
         self._consensus = consensus
         self._clock = clock
         self._auto_unlock = auto_unlock
-        self._shown_key: bytes | None = None
-        self._key_shown_event = asyncio.Event()
+        self._announce = announce
+        self._shown_digest = ""
+        self._changed = Notifier()
 
-    def on_key_shown(self) -> None:
-        """Record that a client is being shown the cluster's key."""
-        self._shown_key = self._cluster_key()
-        self._key_shown_event.set()
+    def is_adopted(self, unlock_key: bytes) -> bool:
+        """Return whether this manager's disk is locked with the key."""
+        return _digest(unlock_key) == _digest(self._keys.unlock_key)
+
+    async def adopt(self, unlock_key: bytes) -> None:
+        """Lock all reachable managers with a key that a client has seen; wait a limited time."""
+        digest = _digest(unlock_key)
+        await asyncio.gather(self.adopt_locally(digest), self._announce(digest))
+
+    async def adopt_locally(self, digest: str) -> None:
+        """Lock this manager with the key that has this digest; wait a limited time."""
+        self._shown_digest = digest
+        self._changed.notify()
+        await wait_first(
+            self._changed.wait_for(lambda: _digest(self._keys.unlock_key) == digest),
+            self._clock.sleep(_ADOPTION_TIMEOUT_S),
+        )
+        if _digest(self._keys.unlock_key) != digest:
+            log.warning("manager.lock_change_pending", after_s=_ADOPTION_TIMEOUT_S)
 
     async def run(self) -> None:
         """Track the cluster's unlock key until cancelled; first finish any interrupted rotation."""
@@ -126,6 +149,7 @@ class AutolockWatcher:
         async with self._auto_unlock.change_key(key) if self._auto_unlock else nullcontext():
             await finish_in_thread(self._keys.set_unlock_key, key or None)
         log.info("manager.lock_changed", locked=bool(key))
+        self._changed.notify()
         await self._delete_old_keys()
 
     async def _delete_old_keys(self) -> None:
@@ -136,10 +160,20 @@ class AutolockWatcher:
             await finish_in_thread(self._keys.delete_keys_before, newest)
 
     async def _wait_until_shown(self, key: bytes) -> None:
-        """Wait until the key was shown and the response has arrived, or until the timeout."""
-        deadline_s = self._clock.now_s() + _KEY_FETCH_TIMEOUT_S
-        while self._shown_key != key and (remaining_s := deadline_s - self._clock.now_s()) > 0:
-            self._key_shown_event.clear()
-            with suppress(TimeoutError):
-                await asyncio.wait_for(self._key_shown_event.wait(), remaining_s)
+        """Wait until a client has the key, the cluster has another one, or the time is up."""
+
+        async def wait_for_other_key() -> None:
+            with self._store.watch(WatchFilter(CLUSTERS)) as changes:
+                while self._cluster_key() == key:
+                    await anext(changes)
+
+        await wait_first(
+            self._changed.wait_for(lambda: self._shown_digest == _digest(key)),
+            wait_for_other_key(),
+            self._clock.sleep(_KEY_FETCH_TIMEOUT_S),
+        )
         await self._clock.sleep(_DELIVERY_DELAY_S)
+
+
+def _digest(unlock_key: bytes) -> str:
+    return kek_digest(unlock_key) if unlock_key else ""

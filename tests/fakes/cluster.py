@@ -20,6 +20,7 @@ class FakeAttachments:
     def __init__(self, daemon: Daemon) -> None:
         self.daemon = daemon
         self.detach_count = 0
+        self.unreleased: set[str] = set()
         self.requested_addresses: list[str] = []
         self.failing = False
         self.attach_requested = asyncio.Event()
@@ -40,6 +41,11 @@ class FakeAttachments:
         granted = tuple(addresses) or ("10.0.7.2",)
         return AssignedAddresses("shop", granted) if network in {"shop", "shop_net"} else None
 
-    def release_unused(self) -> None:
+    def release_unused(self, container_id: str) -> None:
         """Count the call."""
         self.detach_count += 1
+        self.unreleased.add(container_id)
+
+    async def wait_for_release(self, container_id: str | None) -> None:
+        """Complete the release."""
+        self.unreleased -= self.unreleased if container_id is None else {container_id}

@@ -64,6 +64,7 @@ class FakeManager:
     counts: list[ConnectionCounts | None] = field(default_factory=list)
     usage: list[UsageReport | None] = field(default_factory=list)
     counted_services: tuple[str, ...] = ()
+    leave_count: int = 0
     pauses: list[str] = field(default_factory=list)
     heartbeat_error: SkepError | None = None
     answers_heartbeats: bool = True
@@ -120,6 +121,13 @@ class FakeManager:
         if self.heartbeat_error is not None:
             raise self.heartbeat_error
         self.pauses.append(session_id)
+
+    async def leave(self, timeout_s: float) -> None:
+        """Count the leave."""
+        del timeout_s
+        if self.heartbeat_error is not None:
+            raise self.heartbeat_error
+        self.leave_count += 1
 
     async def assignments(self, session_id: str) -> AsyncIterator[AssignmentsMessage]:
         """Yield the queued assignments."""

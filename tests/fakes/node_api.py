@@ -95,7 +95,12 @@ class NodeApi:
             counts=ObjectCounts,
         )
         state.node_networks = NodeNetworksEnv(
-            env.networks, daemon.overlay, SwarmStatus, _return_at_once, cast("Any", None)
+            env.networks,
+            daemon.overlay,
+            SwarmStatus,
+            _return_at_once,
+            cast("Any", None),
+            cast("Any", None),
         )
 
     @classmethod

@@ -21,6 +21,7 @@ from manager.core.objects.node import ManagerMember, Node
 from manager.core.store.migrate import SCHEMA
 from manager.core.store.transaction import Transaction
 from manager.store.replicated_store import ReplicatedStore
+from tests.fakes.autolock import FakeAutolock
 from tests.fakes.id_tokens import FakeIdTokenVerifier
 from tests.fakes.image_verifier import FakeImageVerifier
 from tests.fakes.membership import FakeMembership, member
@@ -76,7 +77,7 @@ class SmallCluster:
             members=self.members,
             issuer=self.issuer,
             external_issuer=CfsslIssuer(lambda: None),
-            on_unlock_key_shown=lambda: None,
+            autolock=FakeAutolock(),
             id_tokens=self.id_tokens,
             open_image_verifier=self.images.open,
             logs=LeaderLogs(lambda: None, lambda: None, _no_channel),

@@ -25,10 +25,10 @@ from manager.core.validate.nodes import check_node_spec
 from manager.drain.core.lifecycle import follow_availability
 
 
-async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -> None:
-    """Replace a node's spec. A role change is then carried out by loops/roles.py.
+async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -> str:
+    """Replace a node's spec; return its id if its role changes, otherwise "".
 
-    A change of availability starts or cancels a drain.
+    loops/roles.py carries out a role change. A change of availability starts or cancels a drain.
 
     Errors:  InvalidArgument, NoSuchNode, AmbiguousRef, StaleVersion; LastManager and QuorumLoss for
              a manager that cannot be demoted; NodeWithoutEngine for a node that must stay drained.
@@ -41,7 +41,7 @@ async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -
     )
     members = await env.members.list_from_leader()
 
-    def change(tx: Transaction) -> None:
+    def change(tx: Transaction) -> str:
         node = resolve(NODES, tx.nodes, ref)
         if spec.Availability != NodeAvailability.DRAIN and not has_engine(node.description):
             raise NodeWithoutEngine
@@ -56,8 +56,9 @@ async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -
         )
         if _is_demotion(node, updated):
             _check_demotion(node, tx, members)
+        return node.id if node.spec.Role != spec.Role else ""
 
-    await env.store.update(change)
+    return await env.store.update(change)
 
 
 def _changes_only_role(old_spec: NodeSpec, new_spec: NodeSpec) -> bool:

@@ -2,14 +2,24 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+from functools import partial
+
 from api.types.swarm import UnlockKeyResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
 from pki.tokens import format_unlock_key
 
 
-async def reveal_unlock_key(env: ClusterEnv) -> UnlockKeyResponse:
-    """Return the unlock key; "" if autolock is off."""
+def reveal_unlock_key(
+    env: ClusterEnv,
+) -> tuple[UnlockKeyResponse, Callable[[], Awaitable[None]] | None]:
+    """Return the unlock key, which is "" if autolock is off.
+
+    If the key is new, also return the function that locks the managers with it. Call that after the
+    key is sent to the client.
+    """
     key = get_cluster(env.store.view().clusters).unlock_key
-    env.on_unlock_key_shown()
-    return UnlockKeyResponse(UnlockKey=format_unlock_key(key) if key else "")
+    response = UnlockKeyResponse(UnlockKey=format_unlock_key(key) if key else "")
+    is_new = bool(key) and not env.autolock.is_adopted(key)
+    return response, partial(env.autolock.adopt, key) if is_new else None

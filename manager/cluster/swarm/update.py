@@ -75,6 +75,8 @@ async def update_swarm(
         tx.clusters.update(updated)
 
     await env.store.update(change)
+    if cluster.unlock_key and not updated.unlock_key:  # the operator may now discard the key
+        await env.autolock.adopt(b"")
 
 
 def _check_notifications(tx: Transaction, new_spec: SwarmSpec, old_spec: SwarmSpec) -> None:

@@ -55,6 +55,11 @@ def mark_down(node: Node) -> Node:
     return node if node.status.State == NodeState.DOWN else replace(node, status=status)
 
 
+def mark_left(node: Node) -> Node:
+    """Return the node as DOWN because it has left the swarm."""
+    return replace(node, status=replace(node.status, State=NodeState.DOWN, Message="node left"))
+
+
 def mark_lost(node: Node) -> Node:
     """Return the node as UNKNOWN while it waits to be marked down: it keeps its tasks."""
     if not is_live(node):

@@ -78,3 +78,13 @@ class GetUnlockKeyResponse(_message.Message):
     UNLOCK_KEY_FIELD_NUMBER: _ClassVar[int]
     unlock_key: str
     def __init__(self, unlock_key: _Optional[str] = ...) -> None: ...
+
+class AdoptUnlockKeyRequest(_message.Message):
+    __slots__ = ("kek_digest",)
+    KEK_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    kek_digest: str
+    def __init__(self, kek_digest: _Optional[str] = ...) -> None: ...
+
+class AdoptUnlockKeyResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...

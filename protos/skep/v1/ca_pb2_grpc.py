@@ -55,6 +55,11 @@ class CAStub:
                 request_serializer=protos_dot_skep_dot_v1_dot_ca__pb2.GetUnlockKeyRequest.SerializeToString,
                 response_deserializer=protos_dot_skep_dot_v1_dot_ca__pb2.GetUnlockKeyResponse.FromString,
                 _registered_method=True)
+        self.AdoptUnlockKey = channel.unary_unary(
+                '/skep.v1.CA/AdoptUnlockKey',
+                request_serializer=protos_dot_skep_dot_v1_dot_ca__pb2.AdoptUnlockKeyRequest.SerializeToString,
+                response_deserializer=protos_dot_skep_dot_v1_dot_ca__pb2.AdoptUnlockKeyResponse.FromString,
+                _registered_method=True)
 
 
 class CAServicer:
@@ -92,6 +97,14 @@ class CAServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AdoptUnlockKey(self, request, context):
+        """Announce that a client has seen an unlock key, or that autolock is off. Returns when this
+        manager's disk is locked accordingly. For managers only; UNIMPLEMENTED up to release 0.3.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_CAServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -114,6 +127,11 @@ def add_CAServicer_to_server(servicer, server):
                     servicer.GetUnlockKey,
                     request_deserializer=protos_dot_skep_dot_v1_dot_ca__pb2.GetUnlockKeyRequest.FromString,
                     response_serializer=protos_dot_skep_dot_v1_dot_ca__pb2.GetUnlockKeyResponse.SerializeToString,
+            ),
+            'AdoptUnlockKey': grpc.unary_unary_rpc_method_handler(
+                    servicer.AdoptUnlockKey,
+                    request_deserializer=protos_dot_skep_dot_v1_dot_ca__pb2.AdoptUnlockKeyRequest.FromString,
+                    response_serializer=protos_dot_skep_dot_v1_dot_ca__pb2.AdoptUnlockKeyResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -225,6 +243,33 @@ class CA:
             '/skep.v1.CA/GetUnlockKey',
             protos_dot_skep_dot_v1_dot_ca__pb2.GetUnlockKeyRequest.SerializeToString,
             protos_dot_skep_dot_v1_dot_ca__pb2.GetUnlockKeyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AdoptUnlockKey(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/skep.v1.CA/AdoptUnlockKey',
+            protos_dot_skep_dot_v1_dot_ca__pb2.AdoptUnlockKeyRequest.SerializeToString,
+            protos_dot_skep_dot_v1_dot_ca__pb2.AdoptUnlockKeyResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -190,6 +190,14 @@ class PauseResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class NodeLeaveRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class NodeLeaveResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class AssignmentsRequest(_message.Message):
     __slots__ = ("session_id", "version")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]

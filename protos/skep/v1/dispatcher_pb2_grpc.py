@@ -50,6 +50,11 @@ class DispatcherStub:
                 request_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.PauseRequest.SerializeToString,
                 response_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.PauseResponse.FromString,
                 _registered_method=True)
+        self.Leave = channel.unary_unary(
+                '/skep.v1.Dispatcher/Leave',
+                request_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.NodeLeaveRequest.SerializeToString,
+                response_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.NodeLeaveResponse.FromString,
+                _registered_method=True)
         self.Assignments = channel.unary_stream(
                 '/skep.v1.Dispatcher/Assignments',
                 request_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.AssignmentsRequest.SerializeToString,
@@ -95,6 +100,14 @@ class DispatcherServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Leave(self, request, context):
+        """Announce that this node has left the swarm and removed its tasks. It is down on return.
+        Errors: UNAVAILABLE if this manager is not the leader; UNIMPLEMENTED up to release 0.3.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Assignments(self, request, context):
         """The node's tasks and everything that they need: first all of it, then the changes. The stream
         belongs to the session and ends with it.
@@ -130,6 +143,11 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.Pause,
                     request_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.PauseRequest.FromString,
                     response_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.PauseResponse.SerializeToString,
+            ),
+            'Leave': grpc.unary_unary_rpc_method_handler(
+                    servicer.Leave,
+                    request_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.NodeLeaveRequest.FromString,
+                    response_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.NodeLeaveResponse.SerializeToString,
             ),
             'Assignments': grpc.unary_stream_rpc_method_handler(
                     servicer.Assignments,
@@ -224,6 +242,33 @@ class Dispatcher:
             '/skep.v1.Dispatcher/Pause',
             protos_dot_skep_dot_v1_dot_dispatcher__pb2.PauseRequest.SerializeToString,
             protos_dot_skep_dot_v1_dot_dispatcher__pb2.PauseResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Leave(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/skep.v1.Dispatcher/Leave',
+            protos_dot_skep_dot_v1_dot_dispatcher__pb2.NodeLeaveRequest.SerializeToString,
+            protos_dot_skep_dot_v1_dot_dispatcher__pb2.NodeLeaveResponse.FromString,
             options,
             channel_credentials,
             insecure,

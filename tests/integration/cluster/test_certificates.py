@@ -190,9 +190,8 @@ def test_node_of_the_only_manager_does_not_load_grpcio(node: Host) -> None:
 def test_unlock_key_is_rotated_and_autolock_is_disabled(node: Host) -> None:
     init(node)
     old = parse_unlock_key(node.docker("swarm", "update", "--autolock=true").stdout)
-    wait_until(lambda: not is_on_disk(node, 'kek": "'), "the lock")
+    assert not is_on_disk(node, 'kek": "')
     new = parse_unlock_key(node.docker("swarm", "unlock-key", "--rotate").stdout)
-    wait_until(lambda: node.log.read_text().count("manager.lock_changed") == 2, "the new lock")
 
     restart_by_crash(node)
     wait_until(lambda: is_locked(node), "the lock")
@@ -201,7 +200,7 @@ def test_unlock_key_is_rotated_and_autolock_is_disabled(node: Host) -> None:
     wait_until(lambda: is_ready(node), "the node to be ready")
 
     node.docker("swarm", "update", "--autolock=false")
-    wait_until(lambda: is_on_disk(node, 'kek": "'), "the lock to be off")
+    assert is_on_disk(node, 'kek": "')
     restart_by_crash(node)
     wait_until(lambda: is_ready(node), "the node to be ready")
 

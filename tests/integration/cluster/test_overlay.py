@@ -343,10 +343,48 @@ def test_standalone_containers_join_attachable_networks(swarm: Cluster) -> None:
         created = set(host.docker("ps", "-aq").stdout.split()) - set(tasks)
         host.docker("rm", "-f", *created)
     manager.docker("service", "rm", "api")
-    wait_until(
-        lambda: manager.docker("network", "rm", "open_net", check=False).returncode == 0,
-        "the network to be free",
-    )
+    manager.docker("network", "rm", "open_net")
+
+
+@pytest.mark.parametrize("command", ["rm -f", "stop", "kill", "network disconnect brief_net"])
+def test_network_is_free_when_its_last_container_has_left(swarm: Cluster, command: str) -> None:
+    manager, worker, _ = swarm
+    create_network(manager, "brief_net", "--attachable")
+    for name in ("one", "two"):
+        run_container(worker, name, "--network", "brief_net", *SLEEP)
+
+    worker.docker(*command.split(), "one")
+    worker.docker(*command.split(), "two")
+
+    assert manager.docker("network", "rm", "brief_net").stdout == "brief_net\n"
+    worker.docker("rm", "-f", "one", "two", check=False)
+
+
+def test_name_and_subnet_are_free_when_a_network_is_removed(swarm: Cluster) -> None:
+    manager = swarm[0]
+    create_network(manager, "brief_net", "--attachable", "--subnet", "10.10.9.0/24")
+    run_container(manager, "one", "--network", "brief_net", *SLEEP)
+    manager.docker("rm", "-f", "one")
+
+    manager.docker("network", "rm", "brief_net")
+
+    manager.docker("network", "create", "--subnet", "10.10.9.0/24", "brief_net")
+    assert manager.get("/networks/brief_net")["Scope"] == "local"
+    manager.docker("network", "rm", "brief_net")
+
+
+def test_container_with_restart_policy_runs_when_the_daemon_answers(swarm: Cluster) -> None:
+    manager, worker, _ = swarm
+    create_network(manager, "boot_net", "--attachable")
+    run_container(worker, "one", "--restart", "always", "--network", "boot_net", *SLEEP)
+    worker.docker("stop", "one")
+
+    worker.stop()
+    worker.start()
+
+    assert inspect_container(worker, "one")["State"]["Status"] == "running"
+    worker.docker("rm", "-f", "one")
+    manager.docker("network", "rm", "boot_net")
 
 
 @needs_no_esp

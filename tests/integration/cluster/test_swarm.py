@@ -8,6 +8,8 @@ from datetime import UTC, datetime
 
 import pytest
 
+from pki.keyring import KEY_FILE, kek_digest, read_key_file
+from pki.tokens import parse_unlock_key
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
 from tests.integration.cluster.lan import is_alive
 from tests.integration.cluster.swarm import (
@@ -85,17 +87,16 @@ def test_worker_is_promoted_and_demoted(swarm: Cluster) -> None:
     first, worker = swarm[0], swarm[3]
 
     change_role(first, "promote", "host3")
-    wait_until(lambda: worker.info()["ControlAvailable"], "the promotion", 30)
-    wait_for_managers(first, 4)
+    assert [member["IsVoter"] for member in first.get("/cluster/status")["Members"]] == [True] * 4
     assert "Reachable" == nodes(worker)["host3"]["ManagerStatus"]
     assert (worker.root / "data/swarm/raft.db").exists()
 
     change_role(worker, "demote", "host3")
-    wait_until(lambda: worker.manager_pid() is None, "the demotion", 30)
+    assert not worker.info()["ControlAvailable"]
     assert "" == nodes(first)["host3"]["ManagerStatus"]
+    wait_until(lambda: worker.manager_pid() is None, "the manager to exit", 30)
     state_files = [worker.root / "data/swarm" / name for name in ("raft.db", "keys.json")]
     wait_until(lambda: not any(file.exists() for file in state_files), "the state to be gone")
-    assert not worker.info()["ControlAvailable"]
     wait_for_node_state(first, worker, "Ready")
 
 
@@ -127,6 +128,35 @@ def test_manager_leaves_by_force_and_rejoins(swarm: Cluster) -> None:
     join(third, first, "manager")
 
 
+def test_demoted_leader_leaves_and_is_removed_without_force(swarm: Cluster) -> None:
+    leader = leader_of(swarm[:3])
+    other = next(host for host in swarm[:3] if host is not leader)
+    node_id = leader.info()["NodeID"]
+
+    change_role(other, "demote", node_id)
+    leader.docker("swarm", "leave")
+    other.docker("node", "rm", node_id)
+
+    assert leader.hostname not in nodes(other)
+    join(leader, other, "manager")
+
+
+def test_autolock_is_on_every_managers_disk_when_the_command_returns(swarm: Cluster) -> None:
+    def read_locks() -> set[str]:
+        paths = [host.root / "data/swarm" / KEY_FILE for host in swarm[:3]]
+        files = [read_key_file(path.read_bytes(), str(path)) for path in paths]
+        return {file.kek_digest if file.is_locked else "unlocked" for file in files}
+
+    swarm[1].docker("swarm", "update", "--autolock")
+    assert "unlocked" not in read_locks()
+
+    key = swarm[2].docker("swarm", "unlock-key", "-q", "--rotate").stdout.strip()
+    assert read_locks() == {kek_digest(parse_unlock_key(key))}
+
+    swarm[0].docker("swarm", "update", "--autolock=false")
+    assert read_locks() == {"unlocked"}
+
+
 def test_worker_leaves_is_removed_and_rejoins(swarm: Cluster) -> None:
     first, worker = swarm[0], swarm[3]
     node_id = worker.info()["NodeID"]
@@ -134,7 +164,6 @@ def test_worker_leaves_is_removed_and_rejoins(swarm: Cluster) -> None:
 
     assert "Node left the swarm.\n" == worker.docker("swarm", "leave").stdout
     assert "inactive" == worker.info()["LocalNodeState"]
-    wait_for_node_state(first, worker, "Down")
     first.docker("node", "rm", node_id)
     assert "host3" not in nodes(first)
 

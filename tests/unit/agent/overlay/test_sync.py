@@ -186,11 +186,32 @@ async def test_first_address_release_is_immediate_and_later_ones_are_batched() -
             _tick(harness)
             await asyncio.sleep(0)
         for _ in range(3):
-            harness.overlays.on_detached()
+            harness.overlays.on_detached("c")
             await until(lambda: len(harness.manager.kept_attachments) >= 2)
 
         assert 2 == len(harness.manager.kept_attachments)
         await until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 3)
+
+
+async def test_awaited_release_skips_the_batching_delay() -> None:
+    harness = OverlayHarness()
+    async with harness.session():
+        harness.send_update(1, is_complete=True)
+        await until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 1)
+
+        for count in (2, 3):
+            harness.overlays.on_detached("c")
+            await harness.overlays.wait_for_release("c")
+            assert len(harness.manager.kept_attachments) == count
+
+
+async def test_release_is_not_awaited_without_a_session() -> None:
+    harness = OverlayHarness()
+    harness.overlays.on_detached("c")
+
+    await harness.overlays.wait_for_release("c")
+
+    assert harness.manager.kept_attachments == []
 
 
 async def test_address_release_waits_for_pending_attach() -> None:
@@ -210,7 +231,7 @@ async def test_address_release_waits_for_pending_attach() -> None:
         await until(lambda: _tick(harness) and len(harness.manager.kept_attachments) == 1)
         attaching = asyncio.ensure_future(harness.overlays.attach("c", "a_name", ["c"]))
         await started.wait()
-        harness.overlays.on_detached()
+        harness.overlays.on_detached("c")
         for _ in range(100):
             _tick(harness)
             await asyncio.sleep(0)

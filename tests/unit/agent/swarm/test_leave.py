@@ -8,6 +8,7 @@ from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.init import init
 from agent.swarm.join import join
 from agent.swarm.leave import ManagerErrorResponse, leave
+from api.errors import Unsupported
 from api.swarm_errors import CutOffManagerLeaves, NotInSwarm
 from api.types.nodes import NodeRole
 from api.types.swarm import SwarmInitRequest
@@ -31,6 +32,17 @@ async def test_worker_leave_removes_state_and_tasks(harness: SwarmHarness) -> No
     assert SwarmStatus() == harness.status
     assert harness.file.state is None
     assert ["self"] == harness.removed
+    assert harness.leader.leave_count == 1
+
+
+async def test_worker_leaves_although_no_manager_learns_of_it(harness: SwarmHarness) -> None:
+    harness.joining_as(NodeRole.WORKER)
+    await join(harness.env, JOIN)
+    harness.leader.heartbeat_error = Unsupported("an older leader")
+
+    await leave(harness.env, force=False)
+
+    assert (harness.status, harness.leader.leave_count) == (SwarmStatus(), 0)
 
 
 async def test_last_manager_needs_force_to_leave(harness: SwarmHarness) -> None:

@@ -1,0 +1,84 @@
+"""Wait until a promotion or demotion that a client has requested is carried out.
+
+The daemon waits, and not the manager, because a demotion may end the leader or the local manager.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TypeVar
+
+import msgspec
+import structlog
+
+from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
+from agent.swarm.env import SwarmMembership
+from api.errors import NotFound, SkepError, Unavailable
+from api.types.nodes import Node, NodeRole, NodeState
+from process.clock import Clock
+from process.tasks import wait_first
+
+log = structlog.get_logger(__name__)
+
+T = TypeVar("T")
+
+_TIMEOUT_S = 20.0
+_POLL_S = 0.05
+
+
+class _Member(msgspec.Struct, frozen=True):
+    NodeID: str
+    IsVoter: bool
+
+
+class _ClusterStatus(msgspec.Struct, frozen=True):
+    Members: list[_Member]
+
+
+async def wait_for_role_change(
+    membership: SwarmMembership, manager: LocalManagerClient, clock: Clock, node_id: str
+) -> None:
+    """Wait until a promoted node has a vote, or a demoted node has left the managers.
+
+    After a time-out, the change continues in the background.
+    """
+
+    async def poll() -> None:
+        # The demotion of this node itself is complete when it has a worker's certificate.
+        while (own_node := membership.node) is not None and own_node.status.is_manager:
+            with suppress(SkepError):  # the leader may be changing
+                if node_id != own_node.node_id and await _is_settled(manager, node_id):
+                    return
+            await clock.sleep(_POLL_S)
+
+    async def give_up() -> None:
+        await clock.sleep(_TIMEOUT_S)
+        log.warning("node.role_change_pending", node_id=node_id, after_s=_TIMEOUT_S)
+
+    await wait_first(poll(), give_up())
+
+
+async def _is_settled(manager: LocalManagerClient, node_id: str) -> bool:
+    """Return whether a node has its role, or cannot take it now. Errors: Unavailable."""
+    try:
+        node = await _get(manager, f"/nodes/{node_id}", Node)
+    except NotFound:
+        return True
+    if node.Spec.Role != NodeRole.MANAGER:
+        # A node learns of its role in a session, which it lacks while its state is unknown.
+        return node.ManagerStatus is None and node.Status.State != NodeState.UNKNOWN
+    if node.Status.State == NodeState.DOWN:
+        return True
+    if node.ManagerStatus is None:
+        return False
+    status = await _get(manager, "/cluster/status", _ClusterStatus)
+    return _Member(node_id, IsVoter=True) in status.Members
+
+
+async def _get(manager: LocalManagerClient, path: str, response_type: type[T]) -> T:
+    response = await fetch(manager, ManagerRequest(b"GET", path.encode()))
+    if response.status == NotFound.http:
+        raise NotFound(path)
+    if response.status != 200:
+        raise Unavailable(f"the manager responded with status {response.status}")
+    return msgspec.json.decode(response.body, type=response_type)

@@ -1,0 +1,21 @@
+"""The interface to the locks on the managers' disks."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+
+class Autolock(Protocol):
+    """Applies a change of the cluster's unlock key. A key of b"" means that autolock is off."""
+
+    def is_adopted(self, unlock_key: bytes) -> bool:
+        """Return whether this manager's disk is locked with the key."""
+        ...
+
+    async def adopt(self, unlock_key: bytes) -> None:
+        """Lock all reachable managers with a key that a client has seen; wait a limited time."""
+        ...
+
+    async def adopt_locally(self, digest: str) -> None:
+        """Do the same on this manager alone, for the key with this digest, which is "" for b""."""
+        ...
