@@ -23,6 +23,9 @@ _IGNORED_ENTRIES = frozenset({LOCK_FILE, "lost+found"})
 _MAX_LISTED_ENTRIES = 6
 # With userns-remap, a data root has one directory per mapping: 100000.100000.
 REMAPPED_ROOT_NAME = re.compile(r"[0-9]+\.[0-9]+")
+PLUGINS_DIRECTORY = "plugins"
+_PLUGIN_SUFFIXES = (".sock", ".spec", ".json")
+_DOCKER_DIRECTORY = "docker"
 
 
 class ForeignDirectory(SkepError):
@@ -42,3 +45,13 @@ def find_foreign_entries(names: Iterable[str], marker: str) -> list[str]:
     """Return the entries that prevent using a directory; [] if it is empty or has the marker."""
     entries = set(names)
     return [] if marker in entries else sorted(entries - _IGNORED_ENTRIES)
+
+
+def is_own_plugins_directory(exec_root_name: str, file_names: Iterable[str]) -> bool:
+    """Return whether `plugins` in an exec root only holds what plugins put there for Skep.
+
+    A plugin may start before the daemon. Docker's exec root looks the same before dockerd starts,
+    so only its name tells it apart.
+    """
+    is_dockers = exec_root_name == _DOCKER_DIRECTORY
+    return not is_dockers and all(name.endswith(_PLUGIN_SUFFIXES) for name in file_names)

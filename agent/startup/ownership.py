@@ -14,9 +14,11 @@ from agent.core.claim import (
     DATA_ROOT_MARKER,
     EXEC_ROOT_MARKER,
     LOCK_FILE,
+    PLUGINS_DIRECTORY,
     REMAPPED_ROOT_NAME,
     ForeignDirectory,
     find_foreign_entries,
+    is_own_plugins_directory,
 )
 from api.errors import SkepError
 
@@ -158,7 +160,7 @@ def _reject_if_foreign(key: str, directory: Path, marker: str) -> None:
 
 
 def _list_entries(directory: Path, marker: str) -> list[str]:
-    """Return the names in a directory, except sockets and Skep's userns-remap subdirectories."""
+    """Return the names in a directory, except sockets, plugins and userns-remap subdirectories."""
     try:
         with os.scandir(directory) as entries:
             return [entry.name for entry in entries if not _is_ignored(entry, marker)]
@@ -168,6 +170,9 @@ def _list_entries(directory: Path, marker: str) -> list[str]:
 
 def _is_ignored(entry: os.DirEntry[str], marker: str) -> bool:
     if entry.is_dir(follow_symlinks=False):
+        if marker == EXEC_ROOT_MARKER and entry.name == PLUGINS_DIRECTORY:
+            files = (name for _, _, names in os.walk(entry.path) for name in names)
+            return is_own_plugins_directory(Path(entry.path).resolve().parent.name, files)
         is_remapped_root = marker == DATA_ROOT_MARKER and REMAPPED_ROOT_NAME.fullmatch(entry.name)
         return bool(is_remapped_root) and not find_foreign_entries(os.listdir(entry.path), marker)
     # A socket of systemd or another program holds no data, and is never replaced while in use.

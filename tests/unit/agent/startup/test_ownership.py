@@ -151,3 +151,31 @@ def test_lost_and_found_and_sockets_are_not_foreign(tmp_path: Path) -> None:
         waiting.bind(str(tmp_path / "exec" / "api.sock"))
         with DataRoot(tmp_path / "data", tmp_path / "exec"):
             assert (tmp_path / "data" / "engine.db").exists()
+
+
+@pytest.mark.parametrize("files", [[], ["keeper.spec", "nested/nested.sock"]])
+def test_plugin_may_create_the_exec_root_first(tmp_path: Path, files: list[str]) -> None:
+    plugins = tmp_path / "skep/plugins"
+    (plugins / "nested").mkdir(parents=True)
+    for name in files:
+        (plugins / name).touch()
+
+    with DataRoot(tmp_path / "data", tmp_path / "skep"):
+        assert [name for name in files if (plugins / name).exists()] == files
+
+
+@pytest.mark.parametrize(
+    ("exec_root", "file"),
+    [
+        ("docker", "docker/plugins/keeper.sock"),
+        ("link", "docker/plugins/keeper.sock"),
+        ("editor", "editor/plugins/spell.py"),
+    ],
+)
+def test_other_programs_plugins_are_no_exec_root(tmp_path: Path, exec_root: str, file: str) -> None:
+    (tmp_path / file).parent.mkdir(parents=True)
+    (tmp_path / file).touch()
+    (tmp_path / "link").symlink_to("docker")
+
+    with pytest.raises(ForeignDirectory, match="it holds plugins"):
+        DataRoot(tmp_path / "data", tmp_path / exec_root).__enter__()
