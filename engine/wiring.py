@@ -62,6 +62,7 @@ from engine.system.env import SystemEnv
 from engine.trust.enforcer import TrustEnforcer
 from engine.usages import count_objects, create_usage_providers
 from engine.volumes.env import VolumesEnv
+from engine.volumes.restore import adopt_directories
 from engine.volumes.restore import restore as restore_volumes
 from engine.volumes.restore import shut_down as shut_down_volumes
 from engine.volumes.store import VolumeStore
@@ -164,6 +165,8 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
             lambda: plugins_wiring.create_plugins_env(env, engine.plugins),
         )
         await restore_volumes(env.volumes)
+        if not await engine.records.load("network"):  # each complete start stores some
+            await adopt_directories(env.volumes)
         resources.push_async_callback(shut_down_volumes, env.volumes)
         resources.push_async_callback(shut_down_networks, env.networks)
         resources.push_async_callback(shut_down_containers, env)

@@ -211,9 +211,9 @@ def _is_disk_full(error: Exception) -> bool:
 
 def _corruption_error(path: Path, detail: str) -> Internal:
     msg = (
-        f"the engine's database {path} is damaged ({detail}). Nothing was changed: restore the "
-        "file from a backup, or replace it with an empty file and delete its -wal and -shm files "
-        "to start without any containers, images or volumes"
+        f"the engine's database {path} is damaged ({detail}). Nothing was changed: move it "
+        "and its -wal and -shm files away, and create an empty file in its place. The daemon then "
+        "starts with its local volumes, but without containers, images or networks"
     )
     return Internal(msg)
 

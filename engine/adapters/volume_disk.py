@@ -61,6 +61,17 @@ class LocalVolumeDisk:
         with _translate_errors(f"create {name}"):
             return await asyncio.to_thread(_contains_files, self._root / name)
 
+    async def list_filled(self) -> list[str]:
+        """Return the names of the directories that hold a volume's files. Errors: Internal."""
+
+        def list_names() -> list[str]:
+            # The files of a mount point, such as an NFS share, go when it is unmounted.
+            paths = (path for path in self._root.glob("[!.]*/_data") if not os.path.ismount(path))
+            return sorted(path.parent.name for path in paths if path.is_dir() and os.listdir(path))
+
+        with _translate_errors("list the volumes"):
+            return await asyncio.to_thread(list_names)
+
     async def create(self, name: str) -> None:
         """Create the directories, if missing. Errors: Internal."""
         with _translate_errors(f"create {name}"):

@@ -20,6 +20,10 @@ class VolumeDisk(Protocol):
         """Return whether the volume's directory already holds files."""
         ...
 
+    async def list_filled(self) -> list[str]:
+        """Return the names of the directories that hold a volume's files. Errors: Internal."""
+        ...
+
     async def create(self, name: str) -> None:
         """Create the directories, if missing. Errors: Internal (no space, no permission)."""
 

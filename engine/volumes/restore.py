@@ -8,6 +8,7 @@ import structlog
 
 from api.errors import SkepError
 from engine.volumes.env import VolumesEnv
+from engine.volumes.record import VolumeRecord, format_created
 from process.lazy_imports import lazy_imports
 from process.tasks import cancel
 
@@ -34,6 +35,14 @@ async def restore(env: VolumesEnv) -> None:
             await env.disk.create(record.name)
         except SkepError as error:
             log.warning("volume.unusable", volume=record.name, reason=error.message)
+
+
+async def adopt_directories(env: VolumesEnv) -> None:
+    """Make a volume of each directory with files but no record, after the database was lost."""
+    for name in await env.disk.list_filled():
+        if env.store.find(name) is None:
+            await env.store.put(VolumeRecord(name=name, created=format_created(env.clock.now_ns())))
+            log.warning("volume.recovered", volume=name, reason="the database is new")
 
 
 def restore_plugin_mounts(env: VolumesEnv, running_ids: Collection[str]) -> None:

@@ -27,6 +27,10 @@ class FakeVolumeDisk:
         """Return whether the volume is listed in `foreign`."""
         return name in self.foreign
 
+    async def list_filled(self) -> list[str]:
+        """Return the volumes in `foreign`."""
+        return sorted(self.foreign)
+
     async def create(self, name: str) -> None:
         """Create a volume; fails if `is_failing` is set."""
         if self.is_failing:

@@ -52,6 +52,22 @@ def test_volume_is_not_created_over_foreign_files(daemon: Node) -> None:
     shutil.rmtree(daemon.root / "data" / "volumes" / "theirs")
 
 
+def test_volumes_are_usable_after_the_database_is_replaced(tmp_path: Path) -> None:
+    node = Node(tmp_path, "emptied")
+    files = {"engine.db": "", "volumes/db-1/_data/table": "precious", "volumes/stray/notes": "x"}
+    _write(node.root / "data", files)
+
+    node.start()
+    try:
+        node.docker("volume", "create", "db-1")
+        node.docker("volume", "prune", "-f")
+        listed = node.docker("volume", "ls", "--format", "{{.Mountpoint}}").stdout.split()
+    finally:
+        node.stop()
+
+    assert [_read(Path(mountpoint)) for mountpoint in listed] == [{"table": "precious"}]
+
+
 def test_restart_keeps_foreign_files_in_the_containers_directory(killable_daemon: Node) -> None:
     containers = killable_daemon.root / "data" / "containers"
     _write(containers, files := {f"{'ab' * 32}/config.v2.json": "{}", "readme": "mine"})
