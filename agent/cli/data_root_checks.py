@@ -6,6 +6,7 @@ import os
 from datetime import UTC, datetime
 from pathlib import Path
 
+from api.errors import SkepError
 from client.core.diagnosis import diagnose_certificate, diagnose_disk
 
 
@@ -27,7 +28,10 @@ def _diagnose_certificate_file(file: Path) -> list[str]:
         return [f"certificate: cannot read {file}: {error.strerror}"]
     from pki.certificates import load_certificate  # noqa: PLC0415 - slow to import
 
-    leaf = load_certificate(pem)
+    try:
+        leaf = load_certificate(pem)
+    except SkepError as error:
+        return [f"certificate: {file} is damaged: {error.message}"]
     return diagnose_certificate(
         leaf.not_valid_before_utc, leaf.not_valid_after_utc, datetime.now(UTC)
     )

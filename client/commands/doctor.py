@@ -5,7 +5,8 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from typing import ParamSpec
 
 from msgspec import Struct
 
@@ -27,6 +28,8 @@ from client.core.diagnosis import (
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
 from client.output.terminal import colored, print_lines, print_warning, print_warnings
+
+P = ParamSpec("P")
 
 
 class DoctorReport(Struct, frozen=True):
@@ -64,12 +67,31 @@ def _print_problems(args: argparse.Namespace, problems: Sequence[str], all_clear
 
 def _diagnose(api: ApiClient) -> list[str]:
     info = api.get("/info", SystemInfoView)
-    problems = _diagnose_data_root(api, info.DockerRootDir) + diagnose_node(info.Swarm)
+    problems = _probe("disk", _diagnose_data_root, api, info.DockerRootDir) + diagnose_node(
+        info.Swarm
+    )
     if info.Swarm.ControlAvailable:
-        cluster = api.get("/cluster/status", ClusterStatusView)
-        problems += diagnose_managers(cluster)
-        problems += _diagnose_gateway(api) + _diagnose_secrets(api) if cluster.HasQuorum else []
-    return problems + _diagnose_networks(api)
+        problems += _probe("managers", _diagnose_cluster, api)
+    return problems + _probe("network", _diagnose_networks, api)
+
+
+def _probe(
+    subject: str, diagnose: Callable[P, list[str]], *args: P.args, **kwargs: P.kwargs
+) -> list[str]:
+    """Return the problems that a probe finds. Its own failure is one, and hides no others."""
+    try:
+        return diagnose(*args, **kwargs)
+    except (SkepError, OSError) as error:
+        return [f"{subject}: the check failed: {error}"]
+
+
+def _diagnose_cluster(api: ApiClient) -> list[str]:
+    cluster = api.get("/cluster/status", ClusterStatusView)
+    problems = diagnose_managers(cluster)
+    if cluster.HasQuorum:
+        problems += _probe("gateway", _diagnose_gateway, api)
+        problems += _probe("secrets", _diagnose_secrets, api)
+    return problems
 
 
 def _diagnose_data_root(api: ApiClient, data_root: str) -> list[str]:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Iterable, Iterator, Mapping
 from contextlib import AsyncExitStack
 
+from api.errors import SkepError
 from engine.core.overlay import esp
 from engine.core.overlay.balance import TABLE
 from engine.core.overlay.difference_lines import format_differences
@@ -46,19 +47,31 @@ async def _find_differences(env: OverlayEnv) -> list[str]:
     namespaces = await env.namespaces.keys()
     networks = list_overlay_networks(env)
     for network in networks:
-        differences += await _diff_namespace(env, network, has_namespace=network.id in namespaces)
+        differences += await _probe(
+            f"network {network.name}",
+            _diff_namespace(env, network, has_namespace=network.id in namespaces),
+        )
         differences += _diff_dns_entries(env, network, get_network_state(env, network))
         if network.is_ingress:
-            differences += await diff_ingress(env, network)
-    differences += await diff_tunnel_filter(env)
+            differences += await _probe("published ports", diff_ingress(env, network))
+    differences += await _probe("tunnel filter", diff_tunnel_filter(env))
     orphans = namespaces - {network.id for network in networks}
     differences += [f"namespace {key}: belongs to no known network" for key in sorted(orphans)]
     for sandbox in env.store.all_sandboxes():
-        differences += await _diff_balancer(env, sandbox)
-        differences += await _check_resolver(env, sandbox)
+        subject = f"container {sandbox.container_name}"
+        differences += await _probe(subject, _diff_balancer(env, sandbox))
+        differences += await _probe(subject, _check_resolver(env, sandbox))
     if any(map(is_encrypted, networks)):
-        differences += await _diff_encryption(env)
+        differences += await _probe("encryption", _diff_encryption(env))
     return differences
+
+
+async def _probe(subject: str, find_differences: Awaitable[list[str]]) -> list[str]:
+    """Return the differences of one part. A failure to read it is one, and hides no others."""
+    try:
+        return await find_differences
+    except SkepError as error:
+        return [f"{subject}: the check failed: {error.message}"]
 
 
 async def _diff_namespace(
