@@ -97,6 +97,7 @@ class Listener:
 def parse_address(text: str) -> Address:
     """Parse an address of the form `unix:///path`, `tcp://host:port` or `fd://`.
 
+    As with dockerd, `host:port` means TCP.
     Errors:  InvalidArgument.
     """
     if text.startswith("unix://"):
@@ -106,7 +107,8 @@ def parse_address(text: str) -> Address:
         return UnixAddress(Path(path))
     if text.startswith("fd://"):
         return InheritedAddress(text.removeprefix("fd://"))
-    match = _TCP_ADDRESS.fullmatch(text)
+    is_bare = "://" not in text and ":" in text
+    match = _TCP_ADDRESS.fullmatch(f"tcp://{text}" if is_bare else text)
     if match is None or int(match[2] or 0) > 65535:
         raise InvalidArgument(
             f"invalid host {text}: expected unix:///path, tcp://host:port or fd://"

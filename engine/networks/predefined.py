@@ -104,11 +104,17 @@ async def _choose_ipv4_subnet(env: NetworksEnv, stored: NetworkRecord | None) ->
     """Choose the default bridge's IPv4 subnet.
 
     In order of preference: `--bip`, the previous subnet, the subnet that is configured on the
-    interface, and a free subnet from the address pools.
+    interface, `--fixed-cidr`, and a free subnet from the address pools. A subnet outside
+    `--fixed-cidr` would have no address for containers.
     """
     settings = env.settings.current
     if settings.bip:
         return _parse_bip(settings.bip, settings.fixed_cidr)
+
+    def is_usable(subnet: str) -> bool:
+        has_addresses = not settings.fixed_cidr or overlaps(subnet, [settings.fixed_cidr])
+        return has_addresses and not overlaps(subnet, used_subnets)
+
     used_subnets = await env.links.list_host_subnets([settings.bridge])
     used_subnets += [
         subnet.subnet
@@ -123,13 +129,15 @@ async def _choose_ipv4_subnet(env: NetworksEnv, stored: NetworkRecord | None) ->
             for sandbox in env.store.all_sandboxes()
             for endpoint in sandbox.endpoints
         )
-        if is_in_use or not overlaps(previous.subnet, used_subnets):
+        if is_in_use or is_usable(previous.subnet):
             return msgspec.structs.replace(previous, ip_range=settings.fixed_cidr)
     for address in await env.links.list_bridge_addresses(settings.bridge):
-        if ip_interface(address).version == 4 and not overlaps(address, used_subnets):
+        if ip_interface(address).version == 4 and is_usable(address):
             return _parse_bip(address, settings.fixed_cidr)
     pools = [(pool.base, pool.size) for pool in settings.address_pools if ":" not in pool.base]
     subnet = find_free_subnet(pools, used_subnets)
+    if not is_usable(subnet):
+        subnet = settings.fixed_cidr
     return SubnetRecord(subnet=subnet, gateway=first_address(subnet), ip_range=settings.fixed_cidr)
 
 

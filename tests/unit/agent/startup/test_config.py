@@ -88,7 +88,7 @@ def test_metrics_addr_needs_address_and_port() -> None:
 def test_dockers_keys_are_understood() -> None:
     config = build_config(
         {
-            "hosts": ["unix:///run/a.sock", "tcp://127.0.0.1:2375", "tcp://[::1]"],
+            "hosts": ["unix:///run/a.sock", "127.0.0.1:2375", "tcp://[::1]"],
             "runtimes": {"kata": {"path": "/opt/kata", "runtimeArgs": ["--x"]}},
             "default-runtime": "kata",
             "default-address-pools": [{"base": "10.0.0.0/8", "size": 24}],

@@ -36,3 +36,24 @@ async def test_default_gateway_outside_the_subnet_is_rejected() -> None:
 
     with pytest.raises(GatewayOutsideSubnet, match="is not in the default bridge"):
         await Daemon(Machine(), settings).boot()
+
+
+async def test_fixed_cidr_outside_the_previous_subnet_becomes_the_bridges_subnet() -> None:
+    machine = Machine()
+    await Daemon(machine).boot()
+    daemon = Daemon(machine, Settings(fixed_cidr="192.168.50.0/24"))
+    await daemon.boot()
+    networks = daemon.env.networks.store
+
+    endpoint = claim_addresses(networks, networks.get("bridge"), EndpointSettings())
+
+    assert (endpoint.Gateway, endpoint.IPAddress) == ("192.168.50.1", "192.168.50.2")
+
+
+async def test_fixed_cidr_inside_the_bridges_subnet_only_limits_the_addresses() -> None:
+    daemon = Daemon(Machine(), Settings(fixed_cidr="172.17.5.0/24"))
+    await daemon.boot()
+
+    (subnet,) = daemon.env.networks.store.get("bridge").subnets
+
+    assert (subnet.subnet, subnet.ip_range) == ("172.17.0.0/16", "172.17.5.0/24")
