@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from api.publish_address import LABEL, check_publish_address, get_subnets, is_supported_by
 from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.services import ServiceSpec
+from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 
@@ -26,6 +27,18 @@ def list_address_warnings(spec: ServiceSpec, nodes: Iterable[Node]) -> list[str]
         f"the cluster has {count}: upgrade them (docker node ls shows their versions)"
     )
     return [warning] if count else []
+
+
+def list_ingress_warnings(spec: ServiceSpec, networks: Iterable[Network]) -> list[str]:
+    """Return a warning if the service has ports for the routing mesh, and there is none."""
+    has_ports = any(map(_is_ingress, _get_ports(spec)))
+    if not has_ports or any(network.spec.Ingress for network in networks):
+        return []
+    warning = (
+        "the cluster has no ingress network, so the published ports stay closed until you run "
+        "docker network create -d overlay --ingress ingress"
+    )
+    return [warning]
 
 
 def map_port_subnets(service: Service) -> dict[tuple[str, int], tuple[str, ...]]:

@@ -20,7 +20,7 @@ from manager.core.compatibility import get_level
 from manager.core.cron_schedule import parse_schedule
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
-from manager.core.port_addresses import list_address_warnings
+from manager.core.port_addresses import list_address_warnings, list_ingress_warnings
 from manager.core.revisions import record_revision
 from manager.core.service_spec import normalize_spec
 from manager.core.store.transaction import Transaction
@@ -92,4 +92,5 @@ def add_service(
     warnings += describe_older_versions(tx, resolved.TaskTemplate)
     warnings += describe_expired_references(tx, resolved.TaskTemplate)
     warnings += list_mount_type_warnings(tx, resolved.TaskTemplate)
+    warnings += list_ingress_warnings(resolved, tx.networks)
     return [*warnings, *list_address_warnings(resolved, tx.nodes)]

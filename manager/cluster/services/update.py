@@ -34,6 +34,7 @@ from manager.cluster.services.references import (
 )
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.versions import effective_version
+from manager.core.allocator.vips import is_on_ingress
 from manager.core.compatibility import get_level
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.cron_schedule import run_if_forced
@@ -41,7 +42,7 @@ from manager.core.dependencies import check_cycles
 from manager.core.objects.owners import get_owner
 from manager.core.objects.service import JobRun, Service
 from manager.core.orchestrator.blocked_update import explain_blocked_update
-from manager.core.port_addresses import list_address_warnings
+from manager.core.port_addresses import list_address_warnings, list_ingress_warnings
 from manager.core.revisions import record_revision
 from manager.core.rollout.admission import admit_rollout
 from manager.core.rollout.changes import abort, active_rollout, record_service_change
@@ -156,6 +157,7 @@ def store_update(
         *admit_rollout(tx, stored, previous_rollout),
         *_warn_if_blocked(tx, stored),
         *list_address_warnings(stored.spec, tx.nodes),
+        *([] if is_on_ingress(service.spec) else list_ingress_warnings(stored.spec, tx.networks)),
         *iter_outage_warnings(service.spec, stored.spec),
         *iter_gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),
     ]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from api.cluster_errors import IngressAttachment
-from api.types.cluster_networks import NetworkAttachmentConfig
+from api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
 from api.types.container_spec import ContainerSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec
@@ -25,3 +25,19 @@ async def test_service_cannot_attach_to_the_ingress_network() -> None:
 
         with pytest.raises(IngressAttachment):
             await create_service(cluster.env, ServiceSpec(Name="web", TaskTemplate=attached))
+
+
+async def test_published_port_without_an_ingress_network_gets_a_warning() -> None:
+    def spec(name: str) -> ServiceSpec:
+        return ServiceSpec(
+            Name=name,
+            TaskTemplate=TaskSpec(ContainerSpec=ContainerSpec(Image="busybox")),
+            EndpointSpec=EndpointSpec(Ports=[PortConfig(TargetPort=80)]),
+        )
+
+    async with small_cluster() as cluster:
+        (warning,) = (await create_service(cluster.env, spec("early"))).Warnings
+        await cluster.store.update(lambda tx: add_network(tx, new_ingress_network()))
+
+        assert "no ingress network" in warning
+        assert (await create_service(cluster.env, spec("web"))).Warnings is None
