@@ -62,8 +62,8 @@ class SwarmEnv:
                          and the swarm's other resources; failures are logged.
     launch_early:        starts a manager now, for a node that asks for it within the block.
     join_timeout_s:      how long a client waits for a join.
-    manager_timeout_s:   how long a client waits for a new swarm, or for the local manager.
-    recovery_timeout_s:  how long a client waits until a manager has read a backup or its Raft log.
+    manager_timeout_s:   how long a client waits for a new swarm's session, or for its manager.
+    recovery_timeout_s:  how long a client waits until a manager has started and read its state.
     """
 
     membership: SwarmMembership

@@ -9,6 +9,7 @@ import msgspec
 
 from agent.core.addresses import NodeAddresses, choose_addresses
 from agent.core.node_state import SavedNodeState, initial_state
+from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_process import ManagerArguments
 from agent.swarm.bootstrap import CreateSwarm, ResumeSwarm
 from agent.swarm.env import SwarmEnv
@@ -17,18 +18,26 @@ from api.errors import SkepError, Unavailable
 from api.swarm_errors import AlreadyInSwarm, NotManager
 from api.types.nodes import NodeDescription
 from api.types.swarm import SwarmInitRequest
+from process.tasks import wait_first
 
 if TYPE_CHECKING:  # `new_node` loads it, while the manager starts
     from agent.swarm.node import SwarmNode
+
+# How much longer than the manager's start its first session may take.
+_SLOWDOWN_FACTOR = 3
+_STILL_STARTING = "the manager is still starting; this machine may be too slow or too busy"
 
 
 class InitTimedOut(Unavailable):
     """The new swarm's manager or its node did not become ready."""
 
-    def __init__(self, timeout_s: float, reason: str) -> None:
+    def __init__(self, timeout_s: float, reason: str, *, cannot_connect: bool) -> None:
+        advice = (
+            ", and check that this machine can connect to --listen-addr" if cannot_connect else ""
+        )
         super().__init__(
-            f"the swarm was not ready after {timeout_s:g} s ({reason}): see the daemon's log, "
-            "and check that this machine can connect to --listen-addr"
+            f"the swarm was not ready after {timeout_s:g} s ({reason}): "
+            f"see the daemon's log{advice}"
         )
 
 
@@ -93,20 +102,36 @@ async def _create_swarm(
             env.membership.error = ""
             env.membership.node = node
             node.start(mode)
-            await _wait_ready(node, timeout_s)
+            await _wait_ready(env, node, timeout_s)
     except BaseException:
         await (env.file.clear() if node is None else discard_node(env, node))
         raise
     return node.node_id
 
 
-async def _wait_ready(node: SwarmNode, timeout_s: float) -> None:
-    """Wait until the node is ready. Errors: InitTimedOut, and those of `SwarmNode.wait_ready`."""
+async def _wait_ready(env: SwarmEnv, node: SwarmNode, session_timeout_s: float) -> None:
+    """Wait until the node is ready. Errors: InitTimedOut, and those of `SwarmNode.wait_ready`.
+
+    A manager that cannot start exits, so one that is still starting is only slow. The time that it
+    takes then extends the wait for the session.
+    """
+    started_s = env.clock.now_s()
+    timeout_s = env.recovery_timeout_s
     try:
         async with asyncio.timeout(timeout_s):
+            await wait_first(
+                node.wait_ready(),
+                node.wait_until(lambda status: status.manager is ManagerPhase.SERVING),
+            )
+        startup_s = round(env.clock.now_s() - started_s)
+        timeout_s = startup_s + max(session_timeout_s, _SLOWDOWN_FACTOR * startup_s)
+        async with asyncio.timeout(timeout_s - startup_s):
             await node.wait_ready()
     except TimeoutError as error:
-        raise InitTimedOut(timeout_s, node.not_ready_reason) from error
+        is_serving = node.status.manager is ManagerPhase.SERVING
+        reason = node.not_ready_reason if is_serving else node.status.error or _STILL_STARTING
+        cannot_connect = is_serving and bool(node.error_message)
+        raise InitTimedOut(timeout_s, reason, cannot_connect=cannot_connect) from error
 
 
 async def _force_new_cluster(
@@ -123,7 +148,7 @@ async def _force_new_cluster(
     env.membership.node = node
     node.start(ResumeSwarm(force_new_cluster=True))
     try:
-        await _wait_ready(node, env.recovery_timeout_s)
+        await _wait_ready(env, node, env.recovery_timeout_s)
     except SkepError:
         await node.stop()
         env.membership.node = await env.new_node(current_node.state)

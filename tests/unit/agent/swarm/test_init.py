@@ -95,3 +95,18 @@ async def test_init_without_session_ends_with_reason_and_leaves_nothing(
 
     assert harness.status == SwarmStatus()
     assert not harness.membership.lock.locked()
+
+
+async def test_init_waits_for_a_slow_manager_and_does_not_blame_the_address(
+    harness: SwarmHarness,
+) -> None:
+    harness.launcher.may_report.clear()
+    env = replace(harness.env, manager_timeout_s=0.01, recovery_timeout_s=0.05)
+
+    with pytest.raises(
+        InitTimedOut, match=r"after 0.05 s \(the manager is still starting"
+    ) as caught:
+        await init(env, SwarmInitRequest())
+
+    assert "--listen-addr" not in caught.value.message
+    assert harness.status == SwarmStatus()
