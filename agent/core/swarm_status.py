@@ -46,6 +46,11 @@ class SwarmStatus(Struct, frozen=True, kw_only=True):
         """Whether the node is a manager, in any state."""
         return self.role is NodeRole.MANAGER
 
+    @property
+    def is_worker(self) -> bool:
+        """Whether the node is a worker, and its manager has stopped if it was demoted."""
+        return self.role is NodeRole.WORKER and self.manager is ManagerPhase.ABSENT
+
 
 def get_local_node_state(status: SwarmStatus) -> LocalNodeState:
     """Return `LocalNodeState` for GET /info."""

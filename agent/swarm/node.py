@@ -232,7 +232,7 @@ class SwarmNode:
             return True
         if status.is_manager:
             return status.manager in {ManagerPhase.SERVING, ManagerPhase.LOCKED}
-        return status.role is not None
+        return status.is_worker
 
     def _needs_operator(self) -> bool:
         return bool(self.status.error) or self.status.manager is ManagerPhase.LOCKED

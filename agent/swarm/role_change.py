@@ -44,8 +44,8 @@ async def wait_for_role_change(
     """
 
     async def poll() -> None:
-        # The demotion of this node itself is complete when it has a worker's certificate.
-        while (own_node := membership.node) is not None and own_node.status.is_manager:
+        # The demotion of this node itself is complete when its manager has stopped for good.
+        while (own_node := membership.node) is not None and not own_node.status.is_worker:
             with suppress(SkepError):  # the leader may be changing
                 if node_id != own_node.node_id and await _is_settled(manager, node_id):
                     return
