@@ -25,6 +25,7 @@ from agent.adapters.engine_attachments import ManagerAttachments
 from agent.adapters.engine_executor import EngineExecutor
 from agent.adapters.engine_logs import EngineLogs
 from agent.adapters.engine_overlay import EngineOverlay
+from agent.adapters.interfaces import list_interfaces
 from agent.adapters.limited_sockets import LimitedSockets
 from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsTaskFiles
@@ -91,7 +92,7 @@ def new_node(
     )
     nodes: list[SwarmNode] = []  # filled below: the node and its overlays refer to each other
     overlays = OverlaySync(
-        EngineOverlay(engine.overlay),
+        EngineOverlay(engine.overlay, list_interfaces),
         clock,
         lambda: certificates.node_id,
         lambda: nodes[0].data_path_address,

@@ -131,6 +131,7 @@ def install_networks(swarm: SwarmWiring, app: Api, engine: Engine) -> None:
         swarm.membership.wait_for_status,
         swarm.manager,
         drop_network,
+        list_interfaces,
     )
 
 

@@ -7,8 +7,12 @@ connections, but keeps its established ones. Flows are conntrack entries.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 
+import structlog
+
+from agent.core.addresses import Interface
+from agent.overlay.mtu import diagnose_mtu
 from api.node_networks import is_node_local
 from api.types.cluster_networks import ClusterNetwork
 from api.types.connections import ConnectionCounts
@@ -31,14 +35,21 @@ from process.lazy_imports import lazy_imports
 with lazy_imports():
     from engine.networks import swarm_scope
 
+log = structlog.get_logger(__name__)
+
 _DRIVER = "overlay"
 
 
 class EngineOverlay:
-    """Implements `OverlayDataPlane`."""
+    """Implements `OverlayDataPlane`. With `list_interfaces`, it logs MTUs that are too large."""
 
-    def __init__(self, env: OverlayEnv) -> None:
+    def __init__(
+        self,
+        env: OverlayEnv,
+        list_interfaces: Callable[[], Awaitable[list[Interface]]] | None = None,
+    ) -> None:
         self._env = env
+        self._list_interfaces = list_interfaces
         self._counting_state = CountingState()
         self._lock = asyncio.Lock()
 
@@ -64,7 +75,12 @@ class EngineOverlay:
     async def put(self, network: ClusterNetwork, node_address: str) -> None:
         """Create or update a swarm network; ignore predefined networks. Errors: SkepError."""
         if network.DriverState.Name == _DRIVER:
-            await put_overlay(self._env, build_overlay_record(network, node_address))
+            record = build_overlay_record(network, node_address)
+            is_new = self._env.store.find(record.id) is None
+            await put_overlay(self._env, record)
+            if is_new and self._list_interfaces is not None:
+                for problem in diagnose_mtu([record], await self._list_interfaces()):
+                    log.warning("overlay.mtu_too_large", reason=problem)
         elif is_node_local(network.Spec):
             await swarm_scope.ensure_instance(self._env.networks, network)
 

@@ -51,7 +51,12 @@ def _read_interfaces() -> list[Interface]:
     for index, cidr in indexed_cidrs:
         addresses.setdefault(index, []).append(ip_interface(cidr).ip)
     return [
-        Interface(link.name, tuple(addresses.get(link.index, ())), bool(link.flags & _IFF_LOOPBACK))
+        Interface(
+            link.name,
+            tuple(addresses.get(link.index, ())),
+            bool(link.flags & _IFF_LOOPBACK),
+            link.mtu,
+        )
         for link in links
         if link.flags & _IFF_UP
     ]

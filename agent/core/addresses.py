@@ -28,6 +28,7 @@ class Interface(Struct, frozen=True):
     name: str
     addresses: tuple[Address, ...]
     is_loopback: bool = False
+    mtu: int = 1500
 
 
 class HostInterfaces(Struct, frozen=True):

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
+from agent.overlay.mtu import diagnose_mtu
 from agent.swarm.networks import (
     NodeNetworksEnv,
     create_node_network,
@@ -108,7 +109,8 @@ async def prune_networks(
 @router.get("/skep/networks/differences", openapi_extra=describe(list[str]))
 async def get_differences(env: Networks) -> JsonResponse:
     """Compare the node's overlay networks with the state that the managers sent."""
-    return JsonResponse(await diagnose(env.overlay))
+    misfits = diagnose_mtu(env.overlay.store.all(), await env.list_interfaces())
+    return JsonResponse(await diagnose(env.overlay) + misfits)
 
 
 @router.get("/networks/{ref:path}")

@@ -15,6 +15,7 @@ from urllib.parse import quote
 import msgspec
 from msgspec.structs import replace
 
+from agent.core.addresses import Interface
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error, is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from api.access.principal import Principal
@@ -90,6 +91,7 @@ class NodeNetworksEnv:
     wait_for_status: Callable[[], Awaitable[None]]
     manager: LocalManagerClient
     drop_network: Callable[[str], Awaitable[None]]
+    list_interfaces: Callable[[], Awaitable[list[Interface]]]
     guard: NetworkGuard | None = None
     principal: Principal | None = None
     on_forwarded: Callable[[], None] | None = None

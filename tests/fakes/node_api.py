@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from functools import cache
+import asyncio
+from functools import cache, partial
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -101,6 +102,7 @@ class NodeApi:
             _return_at_once,
             cast("Any", None),
             cast("Any", None),
+            partial(asyncio.sleep, 0, []),
         )
 
     @classmethod

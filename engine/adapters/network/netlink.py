@@ -75,6 +75,7 @@ class LinkInfo(Struct, frozen=True):
     flags: int = 0
     kind: str = ""
     mac: str = ""
+    mtu: int = 0
 
 
 def add_bridge(name: str, mac: str, mtu: int) -> NetlinkMessage:
@@ -315,7 +316,8 @@ def list_links(connection: NetlinkSocket) -> list[LinkInfo]:
         info = dict(parse_attributes(attributes.get(_IFLA_LINKINFO, b"")))
         kind = info.get(_INFO_KIND, b"").rstrip(b"\0").decode()
         mac = attributes.get(_IFLA_ADDRESS, b"").hex(":")
-        interfaces.append(LinkInfo(index, name, master, flags, kind, mac))
+        mtu = struct.unpack("=I", attributes.get(_IFLA_MTU, b"\0\0\0\0"))[0]
+        interfaces.append(LinkInfo(index, name, master, flags, kind, mac, mtu))
     return interfaces
 
 

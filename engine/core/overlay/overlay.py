@@ -63,13 +63,13 @@ class VxlanPortInUse(Conflict):
         )
 
 
-def default_mtu(node: str, *, is_encrypted: bool) -> int:
-    """Return the container MTU at which encapsulated packets fit into 1500 bytes.
+def default_mtu(node: str, *, is_encrypted: bool, link_mtu: int = _ETHERNET_MTU) -> int:
+    """Return the container MTU at which encapsulated packets fit into `link_mtu` bytes.
 
     `node` is the address that the tunnels send from.
     """
     overhead_bytes = OVERHEAD_BYTES + (_IPV6_EXTRA_BYTES if get_ip_version(node) == 6 else 0)
-    return _ETHERNET_MTU - overhead_bytes - (ESP_BYTES if is_encrypted else 0)
+    return link_mtu - overhead_bytes - (ESP_BYTES if is_encrypted else 0)
 
 
 class VxlanTunnel(Struct, frozen=True):
