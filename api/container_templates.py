@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from api.templates.execute import render
 from api.templates.limits import Budget
 from api.templates.swarm_functions import PLACEHOLDER_FUNCTIONS
-from api.templates.values import Record, encode_map
+from api.templates.values import Missing, Record, encode_map
 from api.types.container_spec import ContainerSpec
 from api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
 
@@ -63,7 +63,9 @@ class TemplateContext(Struct, frozen=True, kw_only=True):
         return Record("*template.Context", parts)
 
 
-def build_expander(context: TemplateContext, budget: Budget) -> Expand:
+def build_expander(
+    context: TemplateContext, budget: Budget, missing: Missing | None = None
+) -> Expand:
     """Return a function that expands the placeholders of a text, or raises TemplateError."""
     record = None
 
@@ -73,7 +75,9 @@ def build_expander(context: TemplateContext, budget: Budget) -> Expand:
             return text
         if record is None:
             record = context.to_record()
-        output = render(TEMPLATE_NAME, text.encode(), record, PLACEHOLDER_FUNCTIONS, budget)
+        output = render(
+            TEMPLATE_NAME, text.encode(), record, PLACEHOLDER_FUNCTIONS, budget, missing=missing
+        )
         return output.decode(errors="replace")
 
     return expand

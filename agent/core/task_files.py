@@ -22,7 +22,7 @@ from api.templates.errors import CallError, TemplateError, excerpt
 from api.templates.execute import render
 from api.templates.limits import Budget
 from api.templates.swarm_functions import Lookup, build_payload_functions
-from api.templates.values import Record
+from api.templates.values import OPTIONAL, Record
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.secrets import FileTarget
 
@@ -132,7 +132,15 @@ def _expand(content: AssignedSecret | AssignedConfig, inputs: _TemplateInputs) -
     )
     budget = Budget(is_stored=True)
     try:
-        return render(TEMPLATE_NAME, data, inputs.context, functions, budget, is_secret=is_secret)
+        return render(
+            TEMPLATE_NAME,
+            data,
+            inputs.context,
+            functions,
+            budget,
+            is_secret=is_secret,
+            missing=OPTIONAL if is_secret else None,
+        )
     except TemplateError as error:
         if not is_secret:
             raise

@@ -24,10 +24,21 @@ from api.templates.nodes import (
     Variable,
 )
 from api.templates.parser import Parser
-from api.templates.values import NO_VALUE, TYPE_NAMES, Function, Record, Value, type_name
+from api.templates.values import (
+    NO_VALUE,
+    TYPE_NAMES,
+    Function,
+    Missing,
+    MissingValue,
+    Record,
+    Value,
+    type_name,
+)
 
 # The truth value of an argument at which each function stops evaluating.
 _SHORT_CIRCUIT_ON = {"and": False, "or": True}
+# The functions that only test a value, and so may get a `Missing` one.
+_TESTS = frozenset({"not", "eq", "ne", "len"})
 _NAME_BYTES_PER_STEP = 4096
 # The fixed cost per template, which matters when a spec has thousands of short templates.
 _TOKENS_PER_TEMPLATE = 5
@@ -42,15 +53,17 @@ def render(
     budget: Budget,
     *,
     is_secret: bool = False,
+    missing: Missing | None = None,
 ) -> bytes:
     """Return the output of a template for `data`. `name` appears in errors.
 
     is_secret:  errors name the line, but quote nothing from the source.
+    missing:  the value of a key that a map lacks. None prints as `<no value>`, as in Go.
     Errors:  TemplateError; its subclasses CallError and LimitError.
     """
     functions = {**PREDEFINED, **functions}
     templates = _parse(name, source, functions, budget, is_secret=is_secret)
-    execution = _Execution(templates, functions, budget)
+    execution = _Execution(templates, functions, budget, missing)
     try:
         execution.run_template(name.encode(), data)
     except TemplateError as error:
@@ -85,6 +98,13 @@ def _describe_without_source(error: TemplateError) -> str:
     return error.message if isinstance(error, CallError | LimitError) else _HIDDEN_REASON
 
 
+def _check_skippable(value: Value, keyword: str) -> None:
+    if isinstance(value, Missing) and not value.may_be_skipped:
+        raise MissingValue(
+            f"the value is missing; if it is optional, give `{keyword}` an `else`, or use `if`"
+        )
+
+
 class _Scope:
     """The variables of one running template; inner declarations shadow outer ones."""
 
@@ -113,8 +133,13 @@ class _Execution:
     """Evaluates syntax trees. `span` is the source range of the current command, for errors."""
 
     def __init__(
-        self, templates: dict[bytes, list[Node]], functions: Mapping[str, Function], budget: Budget
+        self,
+        templates: dict[bytes, list[Node]],
+        functions: Mapping[str, Function],
+        budget: Budget,
+        missing: Missing | None,
     ) -> None:
+        self._missing = missing
         self._templates = templates
         self._functions = functions
         self._budget = budget
@@ -170,14 +195,17 @@ class _Execution:
         for branch in node.branches:
             if value := self._evaluate_pipeline(branch.condition, dot):
                 return self._run_body(branch.body, value if node.sets_dot else dot)
+        if node.sets_dot and not node.else_body:
+            _check_skippable(value, "with")
         return self._run_body(node.else_body, dot)
 
     def _run_range(self, node: Range, dot: Value) -> Jump | None:
         variables = node.pipeline.variables
         is_empty = True
-        for key, element in self._iter_range_items(
-            self._evaluate_pipeline(node.pipeline, dot), len(variables)
-        ):
+        items = self._evaluate_pipeline(node.pipeline, dot)
+        if not node.else_body:
+            _check_skippable(items, "range")
+        for key, element in self._iter_range_items(items, len(variables)):
             self._budget.spend_steps(1)
             is_empty = False
             for name, value in zip(reversed(variables), (element, key), strict=False):
@@ -194,7 +222,7 @@ class _Execution:
         if isinstance(value, dict):
             self._budget.spend_steps(len(value))
             return sorted(value.items())
-        if isinstance(value, list) or value is None:
+        if isinstance(value, list | Missing) or value is None:
             return enumerate(value or ())
         if not isinstance(value, int) or isinstance(value, bool):
             raise TemplateError(f"range can't iterate over a value of type {type_name(value)}")
@@ -257,6 +285,8 @@ class _Execution:
             self._budget.spend_steps(1 + len(name) // _NAME_BYTES_PER_STEP)
             if value is None:
                 break
+            if isinstance(value, Missing):
+                return self._missing
             is_last = position == len(chain.names)
             if isinstance(value, Record) and name in value.methods:
                 values = [self._evaluate(operand, dot) for operand in arguments if is_last]
@@ -265,7 +295,7 @@ class _Execution:
             elif is_last and (arguments or piped):
                 raise TemplateError(f"can't give argument to non-function {excerpt(name)}")
             elif isinstance(value, dict):
-                value = value.get(name)
+                value = value.get(name, self._missing)
             elif isinstance(value, Record) and name in value.fields:
                 value = value.fields[name]
             else:
@@ -298,7 +328,11 @@ class _Execution:
             raise TemplateError(
                 f"wrong number of args for {name}: want {at_least}{len(parameters)} got {count}"
             )
+        if name in _TESTS:
+            values = [value.plain if isinstance(value, Missing) else value for value in values]
         for position, value in enumerate(values):
+            if isinstance(value, Missing) and (name, position) != ("index", 0):
+                raise MissingValue
             kind = parameters[position] if position < len(parameters) else function.rest or object
             if kind is not object and type(value) is not kind:
                 # A missing map key has no type, and may exist for another task.

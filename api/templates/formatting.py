@@ -11,7 +11,16 @@ from msgspec.structs import replace
 
 from api.templates.escapes import quote_go
 from api.templates.limits import Budget
-from api.templates.values import Byte, Record, Value, from_runes, to_runes, type_name
+from api.templates.values import (
+    Byte,
+    Missing,
+    MissingValue,
+    Record,
+    Value,
+    from_runes,
+    to_runes,
+    type_name,
+)
 
 _INTEGER_FORMATS = {"v": "d", "d": "d", "b": "b", "o": "o", "O": "o", "x": "x", "X": "X"}
 _CANNOT_BACKQUOTE = re.compile("[\0-\x08\n-\x1f`\x7f\ufeff\udc80-\udcff]")
@@ -43,6 +52,8 @@ def format_value(budget: Budget, value: Value, verb: Verb = DEFAULT_VERB) -> byt
     if verb is DEFAULT_VERB and isinstance(value, bytes):
         budget.spend_text(len(value))
         return value
+    if isinstance(value, Missing):
+        raise MissingValue
     budget.spend_steps(2)
     budget.spend_text(verb.width + (verb.precision or 0))
     text = _format(budget, value, verb)

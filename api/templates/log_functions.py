@@ -10,7 +10,7 @@ from api.templates.errors import CallError
 from api.templates.escapes import is_invalid_byte, replace_special
 from api.templates.formatting import format_value
 from api.templates.limits import Budget
-from api.templates.values import Function, Record, Value, from_runes, to_runes
+from api.templates.values import Function, Missing, Record, Value, from_runes, to_runes
 
 _JSON_SPECIAL = re.compile('[\0-\x1f"\\\\\u2028\u2029\udc80-\udcff]')
 _NOT_ASCII = re.compile("[^\0-\x7f]")
@@ -25,6 +25,8 @@ def _escape_json(rune: str) -> str:
 
 def _json(budget: Budget, value: Value) -> bytes:
     budget.spend_steps(2)
+    if isinstance(value, Missing):  # inside a map or a list, where JSON shows what it is
+        value = value.plain
     if isinstance(value, Record) and b"MarshalText" in value.methods:
         value = value.methods[b"MarshalText"].call(budget)
     if isinstance(value, bytes):

@@ -11,6 +11,8 @@ from typing import Any
 
 from msgspec import Struct
 
+from api.templates.errors import CallError
+
 Value = Any
 
 NO_VALUE = b"<no value>"
@@ -18,6 +20,31 @@ NO_VALUE = b"<no value>"
 
 class Byte(int):
     """An element of a string: Go's `uint8`."""
+
+
+class Missing(Struct, frozen=True):
+    """A value that a template may test, but not use: it must not become part of a secret.
+
+    plain:  the value in a comparison and in JSON.
+    may_be_skipped:  `with` and `range` need no `else` for it.
+    """
+
+    plain: bytes | None = None
+    may_be_skipped: bool = False
+
+    def __bool__(self) -> bool:
+        return False
+
+
+class MissingValue(CallError):
+    """A template has used a `Missing` value."""
+
+    def __init__(self, message: str = "the value is missing or empty") -> None:
+        super().__init__(message)
+
+
+OPTIONAL = Missing(may_be_skipped=True)
+"""A missing key where Go's tests of it, including `with`, keep working."""
 
 
 class Function(Struct, frozen=True):
@@ -43,6 +70,7 @@ class Record(Struct, frozen=True):
 
 TYPE_NAMES: Mapping[type, str] = {
     type(None): "<nil>",
+    Missing: "<nil>",
     bool: "bool",
     int: "int",
     Byte: "uint8",

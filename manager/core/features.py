@@ -22,6 +22,7 @@ from api.types.services import ServiceSpec
 from api.types.swarm import SwarmSpec
 from manager.core import cron_schedule, dependencies
 from manager.core.rollout import policy
+from vault.core.sources import uses_newer_settings
 
 Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec | SwarmSpec
 
@@ -45,6 +46,7 @@ class Feature(Struct, frozen=True, kw_only=True):
     label:    the label, or label prefix, that enables the feature on specs of `spec_types`.
     driver:   the secret driver that also enables the feature; `*` for any.
     is_used:  if set, decides whether a service spec uses the feature, instead of the label.
+    is_used_by_secret:  the same for a secret's spec.
     """
 
     name: str
@@ -54,6 +56,7 @@ class Feature(Struct, frozen=True, kw_only=True):
     spec_types: tuple[type[Spec], ...] = (ServiceSpec,)
     driver: str = ""
     is_used: Callable[[ServiceSpec], bool] | None = None
+    is_used_by_secret: Callable[[SecretSpec], bool] | None = None
 
     def has_route(self, path: str) -> bool:
         """Return whether a path belongs to the feature."""
@@ -162,6 +165,13 @@ FEATURES: Final = (
         spec_types=(SecretSpec, SwarmSpec),
         driver="vault",
     ),
+    Feature(
+        name="newer settings of secrets from Vault",
+        schema=4,
+        label="skep.vault",
+        spec_types=(SecretSpec,),
+        is_used_by_secret=uses_newer_settings,
+    ),
     Feature(name="secret drivers", schema=3, spec_types=(SecretSpec,), driver="*"),
     Feature(
         name="plugin services",
@@ -232,6 +242,8 @@ def _uses_feature(request: WriteRequest, feature: Feature) -> bool:
 
 
 def _is_in_spec(feature: Feature, spec: Spec) -> bool:
+    if feature.is_used_by_secret is not None:
+        return isinstance(spec, SecretSpec) and feature.is_used_by_secret(spec)
     if feature.is_used is not None:
         return isinstance(spec, ServiceSpec) and feature.is_used(spec)
     if (

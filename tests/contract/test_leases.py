@@ -80,10 +80,11 @@ class Node:
         version: int = 0,
         field: str = "username",
         paths: tuple[str, ...] = (PATH,),
+        interval: str = "",
         **fields: object,
     ) -> None:
         """Send the task, with a secret for each path. The first secret is `user`."""
-        labels = {"mode": "leased", "field": field, "grace": f"{GRACE_S}s"}
+        labels = {"mode": "leased", "field": field, "grace": f"{GRACE_S}s", "interval": interval}
         secrets = [
             AssignedSecret(
                 ID=f"{name}{version}",
@@ -398,3 +399,25 @@ async def test_renewal_that_succeeds_after_refusals_withdraws_the_request_for_a_
 
         await node.until(lambda: node.status.Message == "started" and not node.status.Err)
         assert (node.user, node.users) == (user, {user})
+
+
+@pytest.mark.parametrize("labels", [{}, SIGNAL])
+async def test_value_that_is_read_again_disturbs_the_task_only_if_it_has_changed(
+    node: Node, labels: dict[str, str]
+) -> None:
+    if "kv/" not in node.vault.read("sys/mounts"):
+        node.vault.mount("kv")
+    node.vault.write("sys/policies/acl/skep-task", policy='path "kv/*" { capabilities = ["read"] }')
+    node.vault.write("kv/db", username="first")
+    async with node.harness.running():
+        await node.start(paths=("kv/db",), interval="10s", ServiceLabels=labels)
+        await node.until(lambda: node.leases[0].number > 2)
+        assert node.harness.container.signals == []
+        assert not any(r["t"].Message == LEASE_ENDING for r in node.harness.manager.reports if r)
+
+        node.vault.write("kv/db", username="second")
+
+        if labels:
+            await node.until(lambda: node.user == "second" and node.harness.container.signals)
+        else:
+            await node.until(lambda: node.status.Message == LEASE_ENDING)

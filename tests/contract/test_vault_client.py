@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import time
+
 import pytest
 
 from tests.postgres_server import run_postgres
 from tests.vault_server import run_vault
 from vault.client import VaultClient
+from vault.core.expiry import find_lifetime_s
 from vault.errors import VaultDenied, VaultNotFound, VaultRefused, VaultSealed, VaultUnavailable
 
 
@@ -53,6 +56,32 @@ async def test_transit_decrypts_its_ciphertext(server, client):
     ciphertext = await client.encrypt(server.root_token, "transit", "k", b"\0key")
 
     assert await client.decrypt(server.root_token, "transit", "k", ciphertext) == b"\0key"
+
+
+async def test_lifetime_is_found_in_the_responses_of_engines_without_leases(server, client):
+    server.mount("ssh")
+    server.write("ssh/config/ca", key_type="ed25519")
+    server.write(
+        "ssh/roles/u",
+        key_type="ca",
+        allow_user_certificates=True,
+        allow_empty_principals=True,
+        ttl="1h",
+    )
+    server.mount("pki")
+    server.write("pki/root/generate/internal", common_name="ca", key_type="ec", ttl="9h")
+    server.write("pki/roles/u", allow_any_name=True, key_type="ec", ttl="1h")
+    server.mount("kv")
+    token = server.root_token
+
+    ssh = await client.write(token, "ssh/issue/u", {"key_type": "ed25519"})
+    pki = await client.write(token, "pki/issue/u", {"common_name": "web"})
+    server.write("kv/a", ttl="5", expiration=5)
+    stored = await client.read(token, "kv/a")
+
+    assert find_lifetime_s(stored, [], time.time()) is None
+    for response, values in ((ssh, []), (pki, []), (stored, [pki.data["certificate"].encode()])):
+        assert 3000 < find_lifetime_s(response, values, time.time()) <= 3601
 
 
 async def test_lease_is_renewed_and_revoked(server, client):

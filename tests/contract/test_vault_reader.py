@@ -38,7 +38,7 @@ class Leader:
     reader: VaultReader
 
     async def read(self, path: str, stack: str = "shop", *, is_polling: bool = True) -> dict:
-        return await self.reader.read(stack, "", path, is_polling=is_polling)
+        return (await self.reader.read(stack, "", path, is_polling=is_polling)).fields
 
 
 @pytest.fixture(scope="module")
@@ -111,6 +111,15 @@ async def test_path_of_the_kv_command_gets_a_hint(leader: Leader) -> None:
         await leader.read("secret/shop/db")
 
 
+async def test_version_can_be_pinned_in_kv_2_only(vault: VaultServer, leader: Leader) -> None:
+    vault.write("secret/data/shop/pinned", data={"a": "first"})
+    vault.write("secret/data/shop/pinned", data={"a": "second"})
+
+    assert await leader.read("secret/data/shop/pinned?version=1") == {"a": "first"}
+    with pytest.raises(VaultRefused, match="only KV version 2 has versions"):
+        await leader.read("kv/shop/db?version=1")
+
+
 async def test_deleted_version_is_not_found(vault: VaultServer, leader: Leader) -> None:
     vault.write("secret/data/shop/old", data={"a": "b"})
     vault.delete("secret/data/shop/old")
@@ -151,6 +160,8 @@ async def test_static_role_is_stable_and_a_lease_is_refused_and_revoked(
         with pytest.raises(VaultRefused, match=r"this lease was revoked.*skep\.vault\.mode=leased"):
             await leader.read("database/creds/shop")
 
+        reading = await leader.reader.read("shop", "", "database/static-creds/app", is_polling=True)
+        assert 3000 < reading.reread_s <= 3601
         assert ("password" in fields, "ttl" in fields) == (True, False)
         wait_until(lambda: not vault.list_leases("database/creds/shop"), "the revocation", 60)
         assert await leader.read("database/static-creds/app") == fields

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from typing import Any
 
+from manager.secrets.vault.core.reading import VaultReading
 from vault.errors import VaultError, VaultNotFound
 
 
@@ -15,13 +17,15 @@ class FakeVault:
         self.values: dict[str, dict[str, Any]] = {}
         self.error: VaultError | None = None
         self.delay_s = 0.01
+        self.is_stored = True
+        self.reread_s = math.inf
         self.reads: list[tuple[float, str, str]] = []
 
-    async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> dict[str, Any]:
+    async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> VaultReading:
         """Return the fields at a path, and record the time, the stack and the path."""
         self.reads.append((asyncio.get_running_loop().time(), stack, path))
         error, fields = self.error, self.values.get(path)
         await asyncio.sleep(self.delay_s)
         if error is not None or fields is None:
             raise error or VaultNotFound(f"Vault has no value at {path}")
-        return fields
+        return VaultReading(fields, self.is_stored, self.reread_s)

@@ -53,6 +53,7 @@ class VaultResponse(Struct, frozen=True, kw_only=True):
     is_renewable: bool = msgspec.field(default=False, name="renewable")
     auth: VaultToken | None = None
     warnings: list[str] | None = None
+    mount_type: str = ""
 
     def __repr__(self) -> str:
         return f"VaultResponse(ttl_s={self.ttl_s})"

@@ -13,13 +13,14 @@ from typing import Final
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
 from api.label_values import LabelSyntax, label_error, parse_duration, parse_label, unquote
 from api.types.configs import ConfigSpec
 from api.types.secrets import SecretSpec
 from vault.core.settings import ROLE, ROLE_SYNTAX
-from vault.core.values import check_template
+from vault.core.values import check_template, split_query, uses_newer_functions
 
 DRIVER: Final = "vault"
 PREFIX: Final = "skep.vault."
@@ -39,7 +40,7 @@ _MAX_PARAMS: Final = 32
 _MAX_VALUE_LENGTH: Final = 16_384
 _SEGMENT: Final = r"(?!\.\.?(?:/|$))[^/?#%\\\x00-\x1f\x7f-\x9f]{1,255}"
 _PATH_SYNTAX: Final = LabelSyntax(
-    re.compile(rf"(?=.{{1,1024}}$)/?{_SEGMENT}(?:/{_SEGMENT})+"),
+    re.compile(rf"(?=.{{1,1024}}$)/?{_SEGMENT}(?:/{_SEGMENT})+(?:\?version=[1-9][0-9]{{0,8}})?"),
     "write a path of Vault's API without /v1, such as secret/data/shop/db",
 )
 _FIELD_SYNTAX: Final = LabelSyntax(
@@ -64,6 +65,7 @@ class VaultSource(Struct, frozen=True, kw_only=True):
     field, template:  select the value from the response; without either, it is all fields as JSON.
     role:             the role to log in with; "" for the swarm's.
     interval_s:       the time in which a synced secret follows a change.
+    refresh_s:        the age at which a leased secret is fetched again at the latest; 0 for none.
     grace_s:          how long a lease outlives its replacement.
     params:           the body of a leased secret's request, which is a write if there is any.
     """
@@ -74,6 +76,7 @@ class VaultSource(Struct, frozen=True, kw_only=True):
     template: str = ""
     role: str = ""
     interval_s: float = _DEFAULT_INTERVAL_S
+    refresh_s: float = 0
     grace_s: float = _DEFAULT_GRACE_S
     params: dict[str, str] = msgspec.field(default_factory=dict)
 
@@ -86,6 +89,16 @@ def is_synced(spec: SecretSpec) -> bool:
 def is_leased(spec: SecretSpec) -> bool:
     """Return whether nodes fetch a secret's value from Vault for each task."""
     return _has_driver(spec) and unquote(collect_labels(spec).get(MODE, "")).lower() == Mode.LEASED
+
+
+def uses_newer_settings(spec: SecretSpec) -> bool:
+    """Return whether a secret has settings that release 0.3.0 refuses."""
+    labels = collect_labels(spec) if _has_driver(spec) else {}
+    return (
+        "?" in labels.get(PATH, "")
+        or (is_leased(spec) and bool(labels.get(INTERVAL)))
+        or uses_newer_functions(labels.get(TEMPLATE, "")[:_MAX_VALUE_LENGTH])
+    )
 
 
 def collect_labels(spec: SecretSpec) -> dict[str, str]:
@@ -147,8 +160,10 @@ def parse_source_labels(labels: Mapping[str, str]) -> VaultSource:
     )
     if source.field and source.template:
         raise label_error(TEMPLATE, f"{FIELD} selects the value too: remove one of them")
-    if source.mode is Mode.LEASED and labels.get(INTERVAL):
-        raise label_error(INTERVAL, "a leased secret is renewed when its lease needs it: remove it")
+    if source.mode is Mode.LEASED and unquote(labels.get(INTERVAL, "")):
+        source = replace(source, refresh_s=source.interval_s)
+    if source.params and split_query(source.path)[1]:
+        raise label_error(PATH, "a version can be read, but parameters make the request a write")
     if source.mode is Mode.SYNCED and (source.params or labels.get(GRACE)):
         label = f"{PARAM_PREFIX}{min(source.params)}" if source.params else GRACE
         raise label_error(label, f"it needs {MODE}=leased")
@@ -179,12 +194,18 @@ def _convert_options(spec: SecretSpec) -> dict[str, str]:
 
 
 def _parse_path(labels: Mapping[str, str]) -> str:
+    text = unquote(labels.get(PATH, ""))
+    if not _PATH_SYNTAX.pattern.fullmatch(text):
+        if "?" in text:
+            raise label_error(PATH, "the only query is ?version=NUMBER, which pins a version of KV")
+        if text.endswith("/"):
+            raise label_error(PATH, "a path that ends with / is a folder: name one of its values")
     path = parse_label(labels, PATH, _PATH_SYNTAX).removeprefix("/")
     if not path:
         raise InvalidSpec(f"the driver {DRIVER} needs the label {PATH}: {_PATH_SYNTAX.hint}")
     if path.startswith("v1/"):
         raise label_error(PATH, _PATH_SYNTAX.hint)
-    if _TOKEN_PATH.search(path):
+    if _TOKEN_PATH.search(split_query(path)[0]):
         raise label_error(PATH, "the cluster's own token cannot be a secret")
     return path
 

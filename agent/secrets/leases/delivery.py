@@ -21,6 +21,7 @@ from api.container_templates import TemplateContext, build_expander
 from api.errors import InvalidArgument, SkepError
 from api.secret_variables import list_variable_ids
 from api.templates.limits import Budget
+from api.templates.values import OPTIONAL
 from api.types.assignments import AssignedSecret, AssignedTask
 from process.tasks import wait_first
 
@@ -37,7 +38,7 @@ async def resolve(
 
     Waits while Vault or the managers are unavailable. Errors: SkepError if they refuse.
     """
-    requests = list_requests(secrets, build_expander(context, Budget(is_stored=True)))
+    requests = list_requests(secrets, build_expander(context, Budget(is_stored=True), OPTIONAL))
     for request in requests:
         while find_newest(leases.in_use, request) is None:
             await _wait_for_lease(leases, request)
@@ -97,9 +98,8 @@ async def _switch_when_due(
         return may_switch(lease) and lease.request not in busy
 
     async def switch(lease: Lease) -> None:
-        prefix = f"{lease.request.subject}: cannot get new credentials"
-        await leases.notices.retry(prefix, partial(_take_successor, leases, lease))
-        await leases.notices.retry("cannot switch to new credentials", switch_files)
+        if await _fetch_changes(leases, lease):
+            await leases.notices.retry("cannot switch to new credentials", switch_files)
         leases.retire([lease], has_grace=True)
         busy.remove(lease.request)
 
@@ -108,6 +108,15 @@ async def _switch_when_due(
             lease, *_ = await _wait_until_due(leases, is_candidate)
             busy.add(lease.request)
             group.create_task(switch(lease))
+
+
+async def _fetch_changes(leases: TaskLeases, lease: Lease) -> bool:
+    """Take a lease's successor; return whether the task lacks its values."""
+    prefix = f"{lease.request.subject}: cannot get new credentials"
+    await leases.notices.retry(prefix, partial(_take_successor, leases, lease))
+    newest = find_newest(leases.in_use, lease.request)
+    is_same = lease.may_repeat and newest is not None and newest.values == lease.values
+    return not is_same or any(other.phase is Phase.REPLACED for other in leases.in_use)
 
 
 async def _take_successor(leases: TaskLeases, lease: Lease) -> None:
@@ -119,14 +128,28 @@ async def _take_successor(leases: TaskLeases, lease: Lease) -> None:
 async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], bool]) -> None:
     """Ask for a new task while a lease is due. A renewal that succeeds after all ends that."""
 
-    async def wait_for_recovery() -> None:
-        while _list_due(leases, is_fixed):
-            await leases.wait_for_change(())
+    async def ask_if_changed(lease: Lease) -> None:
+        if lease.may_repeat and lease.phase is Phase.ACTIVE:
+            if not await _fetch_changes(leases, lease):
+                leases.retire([lease])
+                return
+            newest = find_newest(leases.in_use, lease.request)
+            if newest is not None and newest.number != lease.number:
+                leases.retire([newest])  # the next task fetches its own
+        await _ask_while_login_works(leases, lease.request)
+
+    async def wait_for_other_leases(numbers: list[int]) -> None:
+        while [lease.number for lease in _list_due(leases, is_fixed)] == numbers:
+            later = (lease for lease in leases.in_use if lease.number not in numbers)
+            await leases.wait_for_change(map(_get_due_s, filter(is_fixed, later)))
 
     while True:
-        lease, *_ = await _wait_until_due(leases, is_fixed)
-        await wait_first(_ask_while_login_works(leases, lease.request), wait_for_recovery())
-        leases.notices.set_lease_ending(False)
+        due = await _wait_until_due(leases, is_fixed)
+        # A read that Vault keeps refusing must not hold back a lease that surely needs a new task.
+        lease = min(due, key=lambda lease: lease.may_repeat)
+        await wait_first(ask_if_changed(lease), wait_for_other_leases([d.number for d in due]))
+        if not _list_due(leases, is_fixed):
+            leases.notices.set_lease_ending(False)
 
 
 async def _ask_while_login_works(leases: TaskLeases, request: LeaseRequest) -> None:

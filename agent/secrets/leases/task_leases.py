@@ -22,6 +22,7 @@ from process.notifier import Notifier
 from process.tasks import wait_first
 from vault.core.hints import explain_login_error
 from vault.core.settings import VaultSettings
+from vault.core.values import split_query
 from vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnavailable
 
 log = structlog.get_logger(__name__)
@@ -174,7 +175,7 @@ class TaskLeases:
         if request.params:
             response = await client.write(lease.token, request.path, dict(request.params))
         else:
-            response = await client.read(lease.token, request.path)
+            response = await client.read(lease.token, *split_query(request.path))
         return machine.activate(lease, response, now_s, epoch_s, self.env.random())
 
     async def _perform(self, action: LeaseAction, lease: Lease) -> None:

@@ -34,7 +34,7 @@ from manager.overview.core.networks import check_addresses
 from manager.overview.core.tasks import SlotCounts, check_credentials, check_tasks
 from manager.secrets.expiry.core.findings import check_expiries
 from manager.secrets.generate.core.findings import check_renewals
-from manager.secrets.vault.core.status import check_synced_secrets
+from manager.secrets.vault.core.status import check_synced_secrets, check_unstable_secrets
 from manager.trust.core.findings import check_trust
 
 MAX_FINDINGS: Final = 100
@@ -105,6 +105,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
             yield from check_update(view, service, now_ns)
     yield from check_expiries(view, now_ns)
     yield from check_synced_secrets(view)
+    yield from check_unstable_secrets(view, now_ns)
     yield from check_renewals(view, now_ns)
     for autoscaler in observed.autoscalers:
         if autoscaler.Problem:

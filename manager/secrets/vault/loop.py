@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -38,6 +39,7 @@ from manager.secrets.vault.core.problems import (
     select_changed,
     store_problems,
 )
+from manager.secrets.vault.core.reading import VaultReading
 from manager.secrets.vault.core.status import list_synced_secrets
 from manager.secrets.vault.sync import SyncOutdated, apply_plan, load_members
 from manager.store.replicated_store import ReplicatedStore
@@ -48,6 +50,7 @@ from vault.errors import VaultError, VaultSealed, VaultUnavailable, VaultUnreach
 log = structlog.get_logger(__name__)
 
 _MAX_CONCURRENT_READS: Final = 8
+_STATIC_ROLE_MARK: Final = "/static-cred"
 
 
 @dataclass(slots=True)
@@ -143,36 +146,44 @@ class SyncLoop:
     ) -> None:
         interval_s = min(source.interval_s for source in sources.values())
         now_s, failures = self._clock.now_s(), 0
+        # A countdown that is shorter than the first delay is known only after a read.
+        is_urgent = is_urgent or _STATIC_ROLE_MARK in group.path
         due_s = now_s if is_urgent else compute_first_read_s(group, now_s, interval_s)
         while True:
             await self._clock.sleep(due_s - self._clock.now_s())
             async with self._reads:
-                started_s, is_done = self._clock.now_s(), False
+                started_s, is_done, reread_s = self._clock.now_s(), False, math.inf
                 members = load_members(self._store.view(), sources)
                 # Without a quorum, nothing can be recorded either.
                 with suppress(Unavailable), isolate("secret", min(sources)):
-                    is_done = await self._sync(group, members, is_retry=failures > 0)
+                    if reading := await self._read(group, members, is_retry=failures > 0):
+                        reread_s = reading.reread_s
+                        is_done = await self._sync(members, reading)
             failures = 0 if is_done else failures + 1
-            due_s = compute_next_read_s(started_s, interval_s, failures)
+            due_s = min(compute_next_read_s(started_s, interval_s, failures), started_s + reread_s)
 
-    async def _sync(
+    async def _read(
         self, group: SyncGroup, members: Sequence[SyncMember], *, is_retry: bool
-    ) -> bool:
-        """Read a group, and store the result; return whether its secrets follow Vault."""
+    ) -> VaultReading | None:
+        """Read a group's path, or record why that fails."""
         response_count = self._response_count
         try:
-            fields = await self._vault.read(*group, is_polling=True)
+            reading = await self._vault.read(*group, is_polling=True)
         except (VaultError, InvalidSpec) as error:
             if isinstance(error, VaultUnavailable) and not is_retry:
-                return False  # one lost connection is not worth a report
+                return None  # one lost connection is not worth a report
             is_outage = isinstance(error, VaultSealed | VaultUnreachable | InvalidSpec)
             if is_outage and response_count == self._response_count:
                 await self._record(describe_outage(_describe(error)))
             else:
                 await self._record_failure(members, error)
-            return False
+            return None
         self._response_count += 1
-        plan = plan_sync(self._store.view(), members, fields, keeps_rollbacks=True)
+        return reading
+
+    async def _sync(self, members: Sequence[SyncMember], reading: VaultReading) -> bool:
+        """Store the result of a read; return whether the group's secrets follow Vault."""
+        plan = plan_sync(self._store.view(), members, reading.fields, keeps_rollbacks=True)
         if plan.values:
             return await self._store_versions(members, plan)
         await self._record(describe_problems((secret for secret, _ in members), plan))

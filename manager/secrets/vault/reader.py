@@ -6,10 +6,11 @@ import asyncio
 from contextlib import suppress
 from dataclasses import dataclass, field
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from manager.identity.core.claims import build_sync_request
 from manager.identity.tokens import issue_token
+from manager.secrets.vault.core.reading import VaultReading, to_reading
 from manager.secrets.vault.core.settings import get_settings_inputs, load_settings
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
@@ -17,7 +18,7 @@ from vault.core.hints import explain_login_error, explain_read_error
 from vault.core.responses import VaultResponse
 from vault.core.settings import VaultSettings
 from vault.core.sources import MODE
-from vault.core.values import UnusableValue, read_fields
+from vault.core.values import UnusableValue, check_version, split_query
 from vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnreachable
 
 if TYPE_CHECKING:
@@ -71,7 +72,7 @@ class VaultReader:
         self._checked_version = 0
         self._connect_lock = asyncio.Lock()
 
-    async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> dict[str, Any]:
+    async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> VaultReading:
         """Return the fields at a path. Refuse a response with a lease, and revoke the lease."""
         connection = await self._connect()
         key = stack, role or connection.settings.sync_role
@@ -89,7 +90,8 @@ class VaultReader:
                 f"each read of {path} makes new credentials with a lease, so it cannot be synced "
                 f"({outcome}): use the label {MODE}=leased"
             )
-        return read_fields(response)
+        check_version(path, response)
+        return to_reading(response, self._clock.now_ns() / 1e9)
 
     async def close(self) -> None:
         """Close the connections, and forget the tokens, which soon expire."""
@@ -119,7 +121,7 @@ class VaultReader:
         token, has_retried = await self._get_token(connection, login), False
         while True:
             try:
-                return token, await connection.client.read(token, path)
+                return token, await connection.client.read(token, *split_query(path))
             except VaultRefused as error:
                 is_stale = login.token != token or login.since_s < stale_before_s
                 if has_retried or not is_stale or not isinstance(error, VaultDenied):

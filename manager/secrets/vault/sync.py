@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
 
 from msgspec.structs import replace
 
@@ -28,8 +27,12 @@ from manager.secrets.vault.core.groups import (
 )
 from manager.secrets.vault.core.plan import SyncMember, SyncPlan, build_data, plan_sync
 from manager.secrets.vault.core.problems import describe_problems, store_problems
-from vault.core.sources import VaultSource, parse_source
+from manager.secrets.vault.core.reading import VaultReading
+from vault.core.sources import MODE, VaultSource, parse_source
 from vault.core.values import UnusableValue
+
+# Two reads may differ by chance, as when a static role rotates between them.
+_MAX_FIRST_READS = 3
 
 
 class SyncOutdated(Conflict):
@@ -42,8 +45,17 @@ class SyncOutdated(Conflict):
 async def fetch_value(env: ClusterEnv, secret: Secret) -> bytes:
     """Return a synced secret's value in Vault. Errors: InvalidArgument, VaultError."""
     group, source = parse_member(secret)
-    fields = await _read(env, secret, group)
-    return build_data(secret.spec, source, fields)
+    previous = None
+    for _ in range(_MAX_FIRST_READS):
+        reading = await _read(env, secret, group)
+        data = build_data(secret.spec, source, reading.fields)
+        if reading.is_stored or data == previous:
+            return data
+        previous = data
+    raise UnusableValue(
+        f"each read of {source.path} gives another value, so a synced secret would change, and "
+        f"restart its services, at every interval: use the label {MODE}=leased"
+    )
 
 
 async def prepare_sync(
@@ -58,7 +70,7 @@ async def prepare_sync(
         raise Conflict(f"secret {name} is an older version of a removed secret: create it again")
     group, _ = parse_member(secret)
     members = load_members(view, find_members(view, group))
-    fields = await _read(env, secret, group)
+    fields = (await _read(env, secret, group)).fields
     plan = plan_sync(view, members, fields, keeps_rollbacks=False)
     if plan.failures:
         raise UnusableValue(plan.failures.get(name) or min(plan.failures.values()))
@@ -104,7 +116,7 @@ def apply_plan(
     return replace(response, Warnings=[*response.Warnings, *notes])
 
 
-async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> dict[str, Any]:
+async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> VaultReading:
     """Read a secret's path, unless the user could not store the value."""
     if env.rights is not UNRESTRICTED:
         from manager.access.admission import trials  # noqa: PLC0415 - off in most clusters

@@ -23,9 +23,10 @@ from msgspec.structs import replace
 from agent.secrets.leases.core.requests import LeaseRequest
 from api.types.tasks import CREDENTIALS_EXPIRED
 from process.backoff import Backoff
+from vault.core.expiry import find_lifetime_s, find_rotation_s, is_stored
 from vault.core.responses import VaultResponse
 from vault.core.settings import VaultSettings
-from vault.core.values import UnusableValue, read_fields, render_value
+from vault.core.values import UnusableValue, check_version, read_fields, render_value
 
 BACKOFF: Final = Backoff(initial_s=0.5, max_s=15.0)
 
@@ -38,6 +39,10 @@ _TOLERATED_FAILURES: Final = 1
 # may be rewritten. The share of the remaining time keeps most of it for the replacement.
 _MAX_REFUSED_S: Final = 15.0
 _REFUSED_SHARE: Final = 1 / 3
+# The time to fetch a static role's next password, before the old one is reported as expired.
+_ROTATION_SLACK_S: Final = 15.0
+_MIN_REREAD_S: Final = 1.0
+_EXPIRED_REREAD_S: Final = 60.0
 
 
 class Phase(StrEnum):
@@ -79,6 +84,7 @@ class Lease(Struct, frozen=True, kw_only=True):
     token:     "" once it is revoked.
     lease_id:  "" for values without a lease, such as certificates; these need no token either.
     values:    the secrets' data, by id.
+    value_term:  beside a lease, an end that renewals do not move, such as a JWT's.
     """
 
     number: int
@@ -89,6 +95,7 @@ class Lease(Struct, frozen=True, kw_only=True):
     phase: Phase = Phase.PENDING
     lease_id: str = ""
     term: Term = field(default_factory=Term)
+    value_term: Term = field(default_factory=Term)
     values: dict[str, bytes] = field(default_factory=dict)
     revoke_s: float = math.inf
     failures: int = 0
@@ -104,6 +111,11 @@ class Lease(Struct, frozen=True, kw_only=True):
         return min(term.give_up_s if term.is_renewable else term.due_s for term in self._terms)
 
     @property
+    def may_repeat(self) -> bool:
+        """Whether the next read may give the same values, as one of a static role does."""
+        return not self.lease_id and not self.request.params
+
+    @property
     def is_refused(self) -> bool:
         """Whether Vault has refused a renewal, and granted none since."""
         return any(term.give_up_s < math.inf for term in self._terms)
@@ -115,7 +127,7 @@ class Lease(Struct, frozen=True, kw_only=True):
 
     @property
     def _terms(self) -> tuple[Term, ...]:
-        return (self.term, self.token_term) if self.lease_id else (self.term,)
+        return (self.term, self.token_term, self.value_term) if self.lease_id else (self.term,)
 
 
 def start_term(ttl_s: float, now_s: float, random: float, *, is_renewable: bool) -> Term:
@@ -134,19 +146,42 @@ def activate(
     now_s, epoch_s:  the time of the request, by the monotonic clock and by the wall clock.
     """
     path, fields = lease.request.path, read_fields(response)
+    check_version(path, response)
     values = {
         secret.id: render_value(path, fields, secret.field, secret.template)
         for secret in lease.request.secrets
     }
-    ttl_s: float = response.ttl_s if response.lease_id else 0
-    expiration = (response.data or {}).get("expiration")
-    if not response.lease_id and "certificate" in fields and isinstance(expiration, int):
-        ttl_s = expiration - epoch_s
-        if ttl_s <= 0:
-            raise UnusableValue(f"the certificate from {path} has expired by this node's clock")
-    is_renewable = bool(response.lease_id) and response.is_renewable
-    term = start_term(ttl_s, now_s, random, is_renewable=is_renewable)
-    return replace(lease, phase=Phase.ACTIVE, lease_id=response.lease_id, term=term, values=values)
+    term = _start_value_term(lease.request, response, values.values(), now_s, epoch_s, random)
+    if lease.request.refresh_s:
+        term = replace(term, due_s=min(term.due_s, now_s + lease.request.refresh_s))
+    lease = replace(lease, phase=Phase.ACTIVE, lease_id=response.lease_id, values=values)
+    if not response.lease_id:
+        return replace(lease, term=term)
+    lease_term = start_term(response.ttl_s, now_s, random, is_renewable=response.is_renewable)
+    return replace(lease, term=lease_term, value_term=term)
+
+
+def _start_value_term(
+    request: LeaseRequest,
+    response: VaultResponse,
+    values: Iterable[bytes],
+    now_s: float,
+    epoch_s: float,
+    random: float,
+) -> Term:
+    """Return the term that credentials have apart from a lease. Errors: UnusableValue."""
+    if (rotation_s := find_rotation_s(response, epoch_s)) is not None:
+        # The next password does not exist before the rotation.
+        return Term(rotation_s, now_s + rotation_s + _ROTATION_SLACK_S, now_s + rotation_s)
+    lifetime_s = find_lifetime_s(response, values, epoch_s)
+    if lifetime_s is None:
+        return Term()
+    if lifetime_s > 0:
+        term = start_term(lifetime_s, now_s, random, is_renewable=False)
+        return replace(term, due_s=max(term.due_s, now_s + _MIN_REREAD_S))
+    if not is_stored(response):
+        raise UnusableValue(f"the value from {request.path} has expired by this node's clock")
+    return Term(0, now_s, now_s + _EXPIRED_REREAD_S)  # until someone stores a new value
 
 
 def retire(lease: Lease, revoke_s: float) -> Lease:

@@ -29,6 +29,7 @@ class LeaseRequest(Struct, frozen=True, kw_only=True):
     params: tuple[tuple[str, str], ...] = ()
     role: str = ""
     grace_s: float = 0
+    refresh_s: float = 0
     secrets: tuple[LeasedSecret, ...] = ()
 
     @property
@@ -58,6 +59,7 @@ def list_requests(
             params=params,
             role=role,
             grace_s=max(source.grace_s for source in members.values()),
+            refresh_s=min((s.refresh_s for s in members.values() if s.refresh_s), default=0),
             secrets=tuple(sorted(members)),
         )
         for (path, params, role), members in groups.items()

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator
+from itertools import pairwise
+from typing import Final
 
+from api.types.contents import Cause
 from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
 from api.types.tasks import TaskSpec
@@ -16,11 +19,14 @@ from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.overview.core.finding import FindingSubject, join_names
+from manager.secrets.core.history import list_versions
 from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.references import secret_and_config_ids
-from manager.secrets.vault.core.groups import is_current_synced
+from manager.secrets.vault.core.groups import is_current_synced, parse_member
 from manager.secrets.vault.core.problems import SERVER_PROBLEM_ID, format_problem_id
-from vault.core.sources import PATH, is_synced
+from vault.core.sources import MODE, PATH, is_synced
+
+_UNSTABLE_VERSIONS: Final = 4
 
 
 def list_synced_secrets(view: View) -> list[Secret]:
@@ -65,6 +71,32 @@ def check_synced_secrets(view: View) -> Iterator[Finding]:
         elif name and view.secrets.find(name=name) is not None:
             level = Level.WARNING if problem.is_rollback else Level.ERROR
             yield _report(FindingSubject("secret", name), level, f"not synced: {reason}", name)
+
+
+def check_unstable_secrets(view: View, now_ns: int) -> Iterator[Finding]:
+    """Warn of each synced secret that gets a new version, and so a rollout, at every read."""
+    for secret in list_synced_secrets(view):
+        if _changes_at_each_read(view, secret, now_ns):
+            name = secret.spec.Name
+            message = (
+                "got a new version at each of its last reads; if Vault makes a value for each "
+                f"read, use the label {MODE}=leased"
+            )
+            command = f"skep secret history {shlex.quote(name)}"
+            yield FindingSubject("secret", name).report(Level.WARNING, "unstable", message, command)
+
+
+def _changes_at_each_read(view: View, secret: Secret, now_ns: int) -> bool:
+    """Return whether the last versions have followed each other at the secret's interval."""
+    if not secret.records or secret.records[-1].cause is not Cause.SYNCED:
+        return False
+    versions = list_versions(view.secrets, secret.spec.Name)[-_UNSTABLE_VERSIONS:]
+    records = [version.records[-1] for version in versions]
+    if len(records) < _UNSTABLE_VERSIONS or any(r.cause is not Cause.SYNCED for r in records):
+        return False
+    times_ns = [record.created_ns for record in records]
+    limit_ns = parse_member(secret)[1].interval_s * 1.5e9
+    return all(later - earlier < limit_ns for earlier, later in pairwise([*times_ns, now_ns]))
 
 
 def to_sync_event(event: StoreEvent) -> ObjectEvent:

@@ -92,6 +92,19 @@ def test_templates_can_use_task_secrets_and_environment() -> None:
     assert b"web:hunter2:1:" == files[1].content
 
 
+def test_secret_may_test_a_missing_label_but_not_print_it() -> None:
+    def expand(text: bytes) -> bytes:
+        secrets = {
+            id_: replace(s, Data=text, Templating=Driver("golang")) for id_, s in SECRETS.items()
+        }
+        return build_task_files(task((secret(),)), NODE, secrets, {})[0].content
+
+    assert expand(b'{{or .Service.Labels.x "a"}}{{with .Service.Labels.x}}b{{end}}') == b"a"
+    for text in (b"{{.Service.Labels.x}}", b'{{join ":" "a" .Service.Labels.x}}'):
+        with pytest.raises(InvalidArgument, match="missing or empty"):
+            expand(text)
+
+
 def test_template_with_unknown_secret_is_refused() -> None:
     configs = {
         "c": AssignedConfig(

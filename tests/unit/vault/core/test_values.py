@@ -59,3 +59,69 @@ def test_missing_value_is_an_error_without_values(field: str, template: str, rea
         render_value("a/b", FIELDS, field, template)
 
     assert "hunter2" not in raised.value.message
+
+
+@pytest.mark.parametrize(
+    "db", [{"pass": "x"}, {"password": ""}, {"password": None}, "", None], ids=repr
+)
+@pytest.mark.parametrize(
+    "action",
+    [
+        "{{.db.password}}",
+        '{{index .db "password"}}',
+        '{{index . "db" "password"}}',
+        '{{(field "db").password}}',
+        '{{printf "%s" .db.password}}',
+        '{{printf "%.0s" .db.password}}',
+        "{{print .db.password}}",
+        "{{.db.password | urlquery}}",
+        "{{.db.password | base64Encode}}",
+        "{{json .db.password}}",
+        "{{$p := .db.password}}{{$p}}",
+        "{{or .db.password .db.other}}",
+        "{{and .user .db.password}}",
+        "{{range .list}}{{.password}}{{end}}",
+        '{{define "t"}}{{.}}{{end}}{{template "t" .db.password}}',
+    ],
+)
+def test_no_idiom_prints_a_missing_value(db: object, action: str) -> None:
+    fields = {"user": "web", "db": db, "list": [db]}
+
+    with pytest.raises(UnusableValue, match="missing or empty"):
+        render_value("a/b", fields, "", "{{.user}}:" + action)
+
+
+@pytest.mark.parametrize(
+    "action",
+    [
+        "{{with .db.password}}{{.}}{{end}}",
+        "{{with .null}}{{.password}}{{end}}",
+        "{{with .db}}{{.password}}{{end}}",
+        "{{range .db.hosts}}{{.}}{{end}}",
+        "{{range .db}}{{.}}{{end}}",
+        "{{.db}}",
+    ],
+)
+def test_block_does_not_hide_a_missing_value(action: str) -> None:
+    with pytest.raises(UnusableValue, match="the value is missing"):
+        render_value("a/b", {"db": {"pass": None}, "null": None}, "", "web:" + action)
+
+
+@pytest.mark.parametrize(
+    ("template", "data"),
+    [
+        ('{{index . "db-pass"}}', b"a b+"),
+        ("a{{if .opt}}b{{end}}{{if .absent.deep}}c{{end}}{{with .opt}}d{{end}}", b"a"),
+        ('{{or .opt "x"}}{{or .absent "y"}}{{or (index . "ab-sent") "z"}}', b"xyz"),
+        ("{{with .absent}}a{{else}}b{{end}}{{range .absent}}c{{else}}d{{end}}", b"bd"),
+        ('{{eq .opt ""}} {{not .absent}} {{len .}} {{.zero}}', b"true true 4 0"),
+        ("{{json .}}", b'{"db-pass":"a b+","null":null,"opt":"","zero":0}'),
+        ("{{range $k, $v := .}}{{if $v}}{{$k}}={{$v}}{{end}}{{end}}", b"db-pass=a b+"),
+        ('{{field "db-pass" | base64Encode}}', b"YSBiKw=="),
+        ('{{field "db-pass" | urlEscape}}', b"a%20b%2B"),
+    ],
+)
+def test_fields_are_a_map_whose_keys_can_be_tested(template: str, data: bytes) -> None:
+    fields = {"db-pass": "a b+", "opt": "", "null": None, "zero": 0}
+
+    assert render_value("a/b", fields, "", template) == data

@@ -22,12 +22,13 @@ from manager.secrets.metrics import build_secret_gauges
 from manager.secrets.queries import list_history
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.secrets.vault.core.status import check_synced_secrets
+from manager.secrets.vault.core.status import check_synced_secrets, check_unstable_secrets
 from tests.stateful import synced
 from tests.stateful.cluster import Cluster
 from tests.stateful.generated import deploy
 from tests.stateful.specs import content_ids, with_container
 from tests.stateful.synced import INTERVAL_S, PATH, build_spec, get_values, put_pair
+from vault.core.values import UnusableValue
 from vault.errors import VaultSealed, VaultUnreachable
 
 
@@ -301,3 +302,36 @@ def test_manager_starts_without_the_loop_the_client_and_the_signing_library() ->
     code = f"import sys, manager.wiring; sys.exit(any(name in sys.modules for name in {lazy}))"
 
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+def test_countdown_brings_the_next_read_forward(cluster: Cluster) -> None:
+    vault = cluster.leader.vault
+    vault.reread_s = 1
+    cluster.wait(INTERVAL_S)
+
+    put_pair(cluster, 2)
+    cluster.wait(1.5)
+
+    assert get_values(cluster) == [2, 2]
+
+
+def test_path_that_changes_at_each_read_is_refused(cluster: Cluster) -> None:
+    class Tokens(dict):
+        def get(self, _path: str) -> dict[str, str]:
+            return {"token": str(len(vault.reads))}
+
+    vault = cluster.leader.vault
+    vault.values, vault.is_stored = Tokens(), False
+
+    with pytest.raises(UnusableValue, match=r"gives another value.*mode=leased"):
+        deploy(cluster, build_spec("token", path="identity/oidc/token/api"))
+
+
+def test_secret_that_changes_at_each_read_is_reported_while_that_lasts(cluster: Cluster) -> None:
+    for number in range(2, 27):
+        put_pair(cluster, number)
+        cluster.wait(1)
+    now_ns = cluster.view.secrets.find(name="cert").meta.created_ns
+
+    assert len([*check_unstable_secrets(cluster.view, now_ns)]) == 2
+    assert [*check_unstable_secrets(cluster.view, now_ns + 2 * INTERVAL_S * 10**9)] == []

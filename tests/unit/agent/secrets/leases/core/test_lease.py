@@ -8,6 +8,9 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from joserfc import jwt
+from joserfc.jwk import OctKey
+from msgspec.structs import replace
 
 from agent.secrets.leases.core.lease import (
     Lease,
@@ -178,3 +181,63 @@ def test_lease_survives_encoding_and_shows_no_credentials() -> None:
 
     assert msgspec.msgpack.decode(msgspec.msgpack.encode(lease), type=Lease) == lease
     assert repr(lease) == "Lease(number=1, phase=active)"
+
+
+def build_jwt(expiry_s: int) -> str:
+    return jwt.encode({"alg": "HS256"}, {"exp": expiry_s}, OctKey.generate_key(256))
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        {"ttl": 100},
+        {"ttl": "100s"},
+        {"token_ttl": 100},
+        {"expires_at_seconds": EPOCH_S + 100},
+        {"expiration": EPOCH_S + 100},
+        {"expiration": "2023-11-14T22:15:00Z"},
+        {"token": build_jwt(EPOCH_S + 100), "ttl": 500},
+        {"token": build_jwt(EPOCH_S - 5), "ttl": 100},
+    ],
+)
+def test_credentials_without_a_lease_are_replaced_before_they_expire(data: dict) -> None:
+    lease = activate(log_in(), VaultResponse(data=data), 0, EPOCH_S, 0)
+
+    assert (lease.ending_s, lease.expires_s) == (60, 100)
+
+
+def test_renewals_of_a_lease_do_not_extend_its_jwt() -> None:
+    data = {"token": build_jwt(EPOCH_S + 500), "ttl": 100}
+    response = VaultResponse(data=data, lease_id="l", ttl_s=100, is_renewable=True)
+
+    assert activate(log_in(), response, 0, EPOCH_S, 0).ending_s == 300
+
+
+@pytest.mark.parametrize(
+    ("countdown_s", "overdue_s", "ending_s"), [(10, 0, 11), (0, 0, 1), (0, 80, 20)]
+)
+def test_static_role_is_read_again_after_its_rotation(
+    countdown_s: int, overdue_s: int, ending_s: int
+) -> None:
+    data = {
+        "last_vault_rotation": EPOCH_S - 60 - overdue_s,
+        "rotation_period": 60,
+        "ttl": countdown_s,
+    }
+
+    assert activate(log_in(), VaultResponse(data=data), 0, EPOCH_S, 0).ending_s == ending_s
+
+
+def test_stored_token_that_has_expired_is_reported_and_read_again() -> None:
+    response = VaultResponse(data={"token": build_jwt(EPOCH_S - 5)}, mount_type="kv")
+    lease = activate(log_in(), response, 0, EPOCH_S, 0)
+
+    assert describe_problem([lease], 0) == "secret db: the credentials have expired"
+    assert lease.ending_s == 60
+
+
+def test_interval_limits_the_age_of_any_value() -> None:
+    lease = replace(log_in(), request=replace(REQUEST, refresh_s=30))
+    lease = activate(lease, VaultResponse(data={"key": "value"}), 0, EPOCH_S, 0)
+
+    assert (lease.ending_s, lease.expires_s) == (30, math.inf)

@@ -1,0 +1,38 @@
+"""The result of one read of a synced path."""
+
+from __future__ import annotations
+
+import math
+from typing import Any, Final
+
+from msgspec import Struct
+
+from vault.core.expiry import find_lifetime_s, find_rotation_s, is_stored
+from vault.core.responses import VaultResponse
+from vault.core.values import read_fields
+
+_USED_SHARE_OF_LIFETIME: Final = 0.6
+_MIN_REREAD_S: Final = 1.0
+
+
+class VaultReading(Struct, frozen=True):
+    """The fields at a path.
+
+    is_stored:  users have stored them; an engine may make new ones for each read.
+    reread_s:  the time after which they must be read again, because they rotate or expire.
+    """
+
+    fields: dict[str, Any]
+    is_stored: bool = True
+    reread_s: float = math.inf
+
+    def __repr__(self) -> str:
+        return f"VaultReading(reread_s={self.reread_s})"  # omits the data
+
+
+def to_reading(response: VaultResponse, epoch_s: float) -> VaultReading:
+    """Return the reading for a response without a lease."""
+    reread_s = find_rotation_s(response, epoch_s)
+    if reread_s is None and (lifetime_s := find_lifetime_s(response, (), epoch_s) or 0) > 0:
+        reread_s = max(lifetime_s * _USED_SHARE_OF_LIFETIME, _MIN_REREAD_S)
+    return VaultReading(read_fields(response), is_stored(response), reread_s or math.inf)
