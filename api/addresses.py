@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 
 from api.errors import Forbidden, Internal, InvalidArgument
@@ -181,12 +182,15 @@ def get_ip_version(address: str) -> int:
 
 def overlaps(subnet: str, others: Iterable[str]) -> bool:
     """Return whether a subnet shares an address with one of the others."""
+    version, first, last = _to_span(subnet)
+    return any(v == version and a <= last and first <= b for v, a, b in map(_to_span, others))
+
+
+@lru_cache(maxsize=1 << 14)  # each new network is compared with all others
+def _to_span(subnet: str) -> tuple[int, int, int]:
+    """Return a subnet's IP version, and its first and last address."""
     network = ip_network(subnet, strict=False)
-    for other in others:
-        other_network = ip_network(other, strict=False)
-        if network.version == other_network.version and network.overlaps(other_network):
-            return True
-    return False
+    return network.version, int(network.network_address), int(network.broadcast_address)
 
 
 def find_free_subnet(
@@ -197,17 +201,13 @@ def find_free_subnet(
     after:   start the search after this subnet, and wrap around at the end.
     Errors:  PoolsExhausted.
     """
-    used_networks = [ip_network(subnet, strict=False) for subnet in used_subnets]
+    spans = sorted(map(_to_span, used_subnets))
     for pool_range in _order_for_search(
         [_PoolRange(ip_network(base), size) for base, size in pools], after
     ):
-        conflicts = [
-            network for network in used_networks if network.version == pool_range.pool.version
-        ]
-        conflicts = [network for network in conflicts if network.overlaps(pool_range.pool)]
-        for candidate in pool_range.subnets():
-            if not any(candidate.overlaps(network) for network in conflicts):
-                return str(candidate)
+        version = pool_range.pool.version
+        if subnet := pool_range.find_free((a, b) for v, a, b in spans if v == version):
+            return subnet
     raise PoolsExhausted
 
 
@@ -224,13 +224,18 @@ class _PoolRange:
     def _prefix(self) -> int:
         return max(self.size, self.pool.prefixlen)
 
-    def subnets(self) -> Iterator[IPv4Network | IPv6Network]:
-        """Yield the subnets in the range."""
+    def find_free(self, used: Iterable[tuple[int, int]]) -> str:
+        """Return the range's first subnet outside these sorted spans of addresses, or ""."""
         shift = self.pool.max_prefixlen - self._prefix
-        base = int(self.pool.network_address)
+        base, number = int(self.pool.network_address), self.first
         end = self.end if self.end is not None else 1 << (self._prefix - self.pool.prefixlen)
-        for number in range(self.first, end):
-            yield type(self.pool)((base + (number << shift), self._prefix))
+        for first, last in used:
+            if (first - base) >> shift > number:
+                break
+            number = max(number, ((last - base) >> shift) + 1)
+        if number >= end:
+            return ""
+        return str(type(self.pool)((base + (number << shift), self._prefix)))
 
     def index_of(self, subnet: IPv4Network | IPv6Network) -> int | None:
         """Return the index of the pool's subnet that `subnet` starts in; None if outside."""

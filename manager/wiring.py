@@ -218,7 +218,9 @@ def _wire(
 
     node_id, raft_log = bootstrapped.identity.node_id, bootstrapped.log
     store = access.source.store = ReplicatedStore(
-        time.time_ns, EntryLimits(max_fill_s=0.01), wakeups=BurstCoalescer(_WATCH_DELAY_S)
+        time.time_ns,
+        EntryLimits(max_fill_s=0.01, max_change_s=0.02),
+        wakeups=BurstCoalescer(_WATCH_DELAY_S),
     )
     load = LoadMonitor(clock)
     metrics = PrometheusMetrics(lambda: (*collect_gauges(consensus, store), *load.collect_gauges()))

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 import structlog
 
 from agent.stats.core.rates import CounterReading, build_report
+from api.errors import SkepError
 from api.types.usage import UsageReport
 from process.clock import Clock
 
@@ -67,7 +68,11 @@ class UsageSampler:
             self._latest = await self._read()
         except Exception as error:
             if not self._is_failing:
-                log.warning("stats.unreadable", error=str(error))
+                log.warning(
+                    "stats.unreadable",
+                    error=str(error),
+                    exc_info=not isinstance(error, SkepError | OSError),
+                )
             self._is_failing = True
             return
         self._is_failing = False

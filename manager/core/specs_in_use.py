@@ -5,6 +5,8 @@ The secrets, configs and networks that these specs refer to cannot be removed.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from api.task_labels import has_same_task_labels
 from api.types.services import FailureAction, ServiceSpec, UpdateState
 from api.types.tasks import TaskSpec, TaskState
@@ -30,6 +32,17 @@ def specs_in_use(view: View | Transaction, service: Service) -> list[ServiceSpec
     if service.previous_spec is not None and may_roll_back(view, service):
         return [service.spec, service.previous_spec]
     return [service.spec]
+
+
+def find_endpoint_users(tx: Transaction, keys: Iterable[str], except_id: str) -> list[Service]:
+    """Return the other services whose specs in use may have a key of the index `endpoint`."""
+    ids: set[str] = set()
+    for key in keys:
+        ids.update(tx.services.list_ids(endpoint=key))
+        # The stable side of a rollout has the ports of a revision.
+        ids.update(revision.service_id for revision in tx.revisions.by(endpoint=key))
+    services = filter(None, map(tx.services.get, sorted(ids - {except_id})))
+    return [service for service in services if not service.is_removed]
 
 
 def task_specs_in_use(view: View | Transaction, service: Service) -> list[TaskSpec]:

@@ -63,6 +63,7 @@ class ScheduleLoop:
     def __init__(self, store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int]) -> None:
         self._store = store
         self._clock = clock
+        self._logged_errors: dict[str, str] = {}
         self._now_ns = now_ns
         self._scheduler = Scheduler()
         self._decision_batches: Iterator[list[Decision]] = iter(())
@@ -166,6 +167,11 @@ class ScheduleLoop:
             if len(decisions) >= _DECISIONS_PER_COMMIT or time_slice.is_over():
                 self._has_more_batches = True
                 break
+        for service_id, error in self._scheduler.pop_errors().items():
+            # Each change of a node repeats the attempt, and the error.
+            if self._logged_errors.get(service_id) != repr(error):
+                self._logged_errors[service_id] = repr(error)
+                log.error("scheduler.failed", service_id=service_id, exc_info=error)
         return decisions
 
     def _requeue_slot(self, claim: Claim) -> None:

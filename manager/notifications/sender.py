@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from traceback import format_tb
 from typing import Final
 
 import structlog
@@ -82,6 +83,10 @@ class NotificationSender:
                 event_log.info("rollout.notification_delayed", attempt=attempt, reason=reason)
                 await self._clock.sleep(_BACKOFF.delay_s(attempt, random=0))
             except Exception as error:  # one notification must not block the queue
+                # The error's text may contain the URL, which is often a credential.
+                event_log.error(
+                    "rollout.notification_broke", traceback=format_tb(error.__traceback__)
+                )
                 reason = f"internal error: {type(error).__name__}"
                 break
             else:

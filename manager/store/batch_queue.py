@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import math
+import time
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from api.errors import Overloaded
 from manager.core.store.entry import Change, EntryBuilder, EntryFull
+from manager.core.store.errors import ChangeTooSlow
 from manager.core.store.transaction import Transaction
 from manager.ports.outcomes import NotDone
 from process.time_slice import TimeSlice
@@ -40,6 +43,7 @@ class ChangeBatch:
 
     def __init__(self, changes: Iterator[Change[Any]], *, is_bulk: bool) -> None:
         self.is_bulk = is_bulk
+        self.is_slow = False
         self.future: asyncio.Future[list[Any]] = asyncio.get_running_loop().create_future()
         self._changes = changes
         self._pending_changes: deque[Change[Any]] = deque()
@@ -49,13 +53,19 @@ class ChangeBatch:
         self._error: Exception | None = None
         self._attempts = 0
 
-    def run_next(self, builder: EntryBuilder) -> bool:
-        """Run the next change; return whether more remain. Errors: EntryFull."""
+    def run_next(self, builder: EntryBuilder, max_change_s: float = math.inf) -> bool:
+        """Run the next change; return whether more remain. Errors: EntryFull.
+
+        An update that needs more CPU time than `max_change_s` is undone, and marked as slow.
+        """
         change = self._peek()
         if change is None:
             return False
         try:
-            result = builder.run(change)
+            result = builder.run(change, None if self.is_bulk else _start_timer(max_change_s))
+        except ChangeTooSlow:
+            self.is_slow = True
+            return False
         except EntryFull:
             raise
         except Exception as error:
@@ -104,6 +114,15 @@ class ChangeBatch:
         return self._pending_changes[0]
 
 
+def _start_timer(limit_s: float) -> Callable[[], bool] | None:
+    """Return a function that tells whether this thread has since used more CPU time than that."""
+    if limit_s == math.inf:
+        return None
+    end_s, cpu_end_s = time.monotonic() + limit_s, time.thread_time() + limit_s
+    # The first clock is far cheaper to read.
+    return lambda: time.monotonic() >= end_s and time.thread_time() >= cpu_end_s
+
+
 def _failing_change(error: Exception) -> Change[Any]:
     def change(_: Transaction) -> Any:
         raise error
@@ -118,7 +137,8 @@ class BatchQueue:
     takes at least one bulk change, so that clients cannot starve the loops.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, max_change_s: float = math.inf) -> None:
+        self._max_change_s = max_change_s
         self._updates: deque[ChangeBatch] = deque()
         self._bulk: deque[ChangeBatch] = deque()
         self._wakeup = asyncio.Event()
@@ -139,6 +159,12 @@ class BatchQueue:
         """Wait until a batch is enqueued."""
         await self._wakeup.wait()
 
+    def pop_slow(self) -> ChangeBatch | None:
+        """Take the next update, if it is too slow for the event loop."""
+        while self._updates and self._updates[0].future.done():
+            self._updates.popleft()
+        return self._updates.popleft() if self._updates and self._updates[0].is_slow else None
+
     def fill_entry(self, builder: EntryBuilder, time_slice: TimeSlice) -> list[ChangeBatch]:
         """Run waiting changes until the entry is full or the slice is over; return its batches."""
 
@@ -147,13 +173,13 @@ class BatchQueue:
 
         batches: list[ChangeBatch] = []
         for waiting in (self._updates, self._bulk):
-            while waiting:
+            while waiting and not waiting[0].is_slow:
                 batch = waiting.popleft()
                 if batch.future.done():
                     continue
                 batches.append(batch)
                 try:
-                    while batch.run_next(builder) and not is_full():
+                    while batch.run_next(builder, self._max_change_s) and not is_full():
                         pass
                 except EntryFull:
                     break

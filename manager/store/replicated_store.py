@@ -2,7 +2,8 @@
 
 Reads never wait: a view is an immutable snapshot of the state. A write is a *change*: a function
 that receives a transaction, and runs on the leader. While one Raft entry is being committed, the
-waiting changes are batched into the next entry.
+waiting changes are batched into the next entry. A single update that turns out to be slow is
+undone, and runs again in a thread, so that Raft's heartbeats never wait for it.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from manager.core.store.state import StoreState, empty_state
 from manager.core.store.tables import T, Table
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import MAX_PENDING_EVENTS, Mailbox, Watchers, WatchFilter
-from manager.ports.outcomes import OutcomeUnknown
+from manager.ports.outcomes import NotDone, OutcomeUnknown
 from manager.ports.proposer import Proposer
 from manager.store.batch_queue import BatchQueue, ChangeBatch
 from process.bursts import BurstCoalescer
@@ -67,7 +68,7 @@ class ReplicatedStore:
         self._view = View(self._state)
         self._reader = FieldReader()
         self._watchers = Watchers(self._state.version)
-        self._queue = BatchQueue()
+        self._queue = BatchQueue(self._limits.max_change_s)
         # Indexes of recent entries that had no effect, because they were built on a stale state.
         self._void_indexes: deque[int] = deque(maxlen=_MAX_VOID_INDEXES)
         self.around_apply: Callable[[int], AbstractContextManager[object]] = nullcontext
@@ -143,9 +144,9 @@ class ReplicatedStore:
     async def update(self, change: Change[R]) -> R:
         """Run a change; return its result once its writes are committed and applied.
 
-        The change may run repeatedly, so it must only read and write its transaction. If it raises,
-        nothing is written, and the error is raised here. After a change without writes, this
-        returns only when its reads are known to be current.
+        The change may run repeatedly, so it must only read and write its transaction; a slow one
+        runs in a thread. If it raises, nothing is written, and the error is raised here. After a
+        change without writes, this returns only when its reads are known to be current.
         Errors:  any from the change; ChangeTooLarge; NotDone (including NotLeader): the change was
                  not made; OutcomeUnknown: it may have been made, or may still be; Unavailable.
         """
@@ -177,11 +178,15 @@ class ReplicatedStore:
     async def _commit(self, proposer: Proposer) -> None:
         """Build an entry from the waiting changes, propose it, and report the outcome."""
         base = self._state
-        builder = EntryBuilder(base, self.now_ns(), self._limits, self._reader)
+        if slow := self._queue.pop_slow():
+            builder = await self._run_in_thread(slow)
+        else:
+            builder = EntryBuilder(base, self.now_ns(), self._limits, self._reader)
         # If commits are slow, small entries would lower the throughput and shorten no wait.
         usual_s = self._limits.max_fill_s
         fill_s = min(max(usual_s, self._last_commit_s / 3), usual_s * _MAX_FILL_FACTOR)
-        self._in_flight_batches = batches = self._queue.fill_entry(builder, TimeSlice(fill_s))
+        batches = ([slow] if slow else []) + self._queue.fill_entry(builder, TimeSlice(fill_s))
+        self._in_flight_batches = batches
         if not batches:
             return
         started_s = time.monotonic()
@@ -204,6 +209,16 @@ class ReplicatedStore:
         self._queue.requeue([batch for batch in batches if not batch.future.done()])
         if builder.is_empty and self._queue:
             await asyncio.sleep(0)  # a single manager confirms reads without yielding
+
+    async def _run_in_thread(self, batch: ChangeBatch) -> EntryBuilder:
+        """Begin an entry with a slow update. Reads go on meanwhile; other writes wait."""
+        builder = self.create_draft()
+        try:
+            await asyncio.to_thread(batch.run_next, builder)
+        except BaseException:
+            batch.fail(NotDone("this manager is stopping"))
+            raise
+        return builder
 
     async def _propose_entry(
         self, proposer: Proposer, builder: EntryBuilder, base: StoreState

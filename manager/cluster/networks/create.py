@@ -81,14 +81,14 @@ def add_network(tx: Transaction, network: Network) -> None:
     spec = network.spec
     if is_node_local(spec) and tx.schema < NODE_LOCAL_DRIVERS.schema:
         raise FeatureUnavailable(NODE_LOCAL_DRIVERS)
-    if any(spec.Name == other.spec.Name for other in tx.networks):
+    if any(spec.Name == other.spec.Name for other in tx.networks.by(name=spec.Name)):
         raise NetworkNameTaken(spec.Name)
     if spec.Ingress:
         for other in tx.networks:
             if other.spec.Ingress:
                 raise IngressExists(other.id)
     cluster = next(iter(tx.clusters))
-    created = tx.networks.create(allocate_network(network, list(tx.networks), cluster))
+    created = tx.networks.create(allocate_network(network, list(tx.networks.scan()), cluster))
     tx.clusters.update(record_last_allocated(cluster, created))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from api.access.unrestricted import UNRESTRICTED
 from api.cluster_errors import IngressAttachment, PublishedPortTaken, ReferencesMissing
@@ -18,12 +18,13 @@ from manager.access.core.sockets import check_socket_grant
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.cluster_network import find_network
+from manager.core.endpoint_keys import list_port_keys
 from manager.core.ingress_labels import health_ports
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.secret_labels import check_named_secrets
-from manager.core.specs_in_use import specs_in_use
+from manager.core.specs_in_use import find_endpoint_users, specs_in_use
 from manager.core.store.query import View
 from manager.core.store.tables import NETWORKS
 from manager.core.store.transaction import Transaction
@@ -134,17 +135,18 @@ def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
     if not (ports := [*ports, *health_ports(spec)]):
         return
     service = tx.services.get(service_id)
-    held = [] if service is None else service.endpoint.Ports  # these were checked before
-    ports = [port for port in ports if port not in held]
+    # The ports that the service holds were checked before.
+    held = set() if service is None else set(map(astuple, service.endpoint.Ports))
+    ports = [port for port in ports if astuple(port) not in held]
     ingress_ports = {
         _port_key(port) for port in ports if port.PublishedPort and not _is_host_mode(port)
     }
     host_ports = {_port_key(port) for port in ports if port.PublishedPort and _is_host_mode(port)}
     if not ingress_ports and not host_ports:
         return
-    for other in tx.services:
-        if other.id != service_id and not other.is_removed:
-            _check_port_conflicts(tx, other, ingress_ports, host_ports)
+    keys = list_port_keys(number for _, number in ingress_ports | host_ports)
+    for other in find_endpoint_users(tx, keys, service_id):
+        _check_port_conflicts(tx, other, ingress_ports, host_ports)
 
 
 def _check_port_conflicts(

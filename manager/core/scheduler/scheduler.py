@@ -78,6 +78,7 @@ class Scheduler:
         self._pending = PendingTasks()
         self._requirements: dict[ServiceVersion, Requirements] = {}
         self._is_retry_due = False
+        self._errors: dict[str, Exception] = {}
 
     @property
     def has_work(self) -> bool:
@@ -88,6 +89,11 @@ class Scheduler:
     def has_new_work(self) -> bool:
         """Return whether tasks wait that were not tried yet."""
         return self._pending.has_schedulable
+
+    def pop_errors(self) -> dict[str, Exception]:
+        """Return the exceptions since the last call, by service id, for the caller to log."""
+        errors, self._errors = self._errors, {}
+        return errors
 
     def estimate_retry_steps(self) -> int:
         """Return about how many nodes and tasks a retry of the unschedulable tasks would visit."""
@@ -232,11 +238,12 @@ class Scheduler:
     ) -> list[Decision]:
         """Call `decide`. If it raises, report the error on the pending tasks of this version.
 
-        Other services are not affected.
+        Other services are not affected. `pop_errors` returns the exception.
         """
         try:
             return decide()
         except Exception as error:
+            self._errors[version[0]] = error
             self._pending.mark_unschedulable(version)
             reason = f"the task cannot be scheduled: {type(error).__name__}: {error}"[
                 :_MAX_REASON_LENGTH

@@ -36,11 +36,15 @@ class EntryFull(Exception):
 
 @dataclass(frozen=True, slots=True)
 class EntryLimits:
-    """The maximum size of an entry, and the object count and the time at which it is full."""
+    """The maximum size of an entry, and the object count and the time at which it is full.
+
+    max_change_s:  the CPU time after which a single update leaves the event loop for a thread.
+    """
 
     max_bytes: int = 1_500_000
     max_objects: int = 400
     max_fill_s: float = math.inf
+    max_change_s: float = math.inf
 
 
 class EntryBuilder:
@@ -78,14 +82,15 @@ class EntryBuilder:
         """Whether the entry should take no more changes."""
         return len(self._writer) >= self._limits.max_objects
 
-    def run(self, change: Change[R]) -> R:
+    def run(self, change: Change[R], is_overdue: Callable[[], bool] | None = None) -> R:
         """Run a change, keep its writes, and return its result.
 
         Errors:  any error of the change; EntryFull; ChangeTooLarge if it exceeds an empty entry;
-                 UnreadableState if it wrote a value of a wrong type.
+                 UnreadableState if it wrote a value of a wrong type; ChangeTooSlow once
+                 `is_overdue` returns True.
         """
-        transaction, mark = self._transaction, self._writer.mark()
-        transaction.begin()
+        transaction, mark, last = self._transaction, self._writer.mark(), self._last_stored
+        transaction.begin(is_overdue)
         try:
             result = change(transaction)
             self._writer.allow_schema(self._draft.schema)
@@ -93,6 +98,7 @@ class EntryBuilder:
         except BaseException:
             transaction.undo()
             self._writer.rollback_to(mark)
+            self._last_stored = last
             raise
         for key, old, new in written:
             self._differences.setdefault(key, [old, new])[1] = new

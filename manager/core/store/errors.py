@@ -5,6 +5,13 @@ from __future__ import annotations
 from api.errors import Conflict, Internal, InvalidArgument, NotFound
 
 
+class ChangeTooSlow(BaseException):
+    """Interrupts a change that has had its share of the event loop. It runs again in a thread.
+
+    Like a cancellation it is no `Exception`, so that no handler inside the change takes it for one.
+    """
+
+
 class ChangeTooLarge(InvalidArgument):
     """The change exceeds the size of a log entry."""
 

@@ -29,6 +29,7 @@ from api.cluster_errors import (
 from api.errors import NoSuchNetwork, NotFound
 from api.types.services import ServiceSpec
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
+from manager.core.endpoint_keys import list_endpoint_keys
 from manager.core.objects.access import AccessSettings, StoredCredential, StoredUser, UsedIdToken
 from manager.core.objects.certificate import AcmeAccount, Certificate
 from manager.core.objects.claim import Claim
@@ -203,6 +204,11 @@ def _https_hosts(service: Service) -> tuple[str, ...]:
     return _hosts(service) if get_certificate_settings(service.spec.Labels) else ()
 
 
+def _endpoints_of_service(service: Service) -> list[str]:
+    specs = filter(None, (service.spec, service.previous_spec))
+    return list_endpoint_keys(specs, service.endpoint.Ports)
+
+
 def _networks_of_task(task: Task) -> Sequence[str]:
     """Return the cluster networks of a task; node-local networks need no index."""
     if not task.networks:
@@ -288,6 +294,7 @@ SERVICES: Table[Service] = Table(
         "name": TableIndex(_service_names, ("spec", "is_removed"), ignores_case=True),
         "runtime": TableIndex(lambda service: (service.spec.TaskTemplate.Runtime,), ("spec",)),
         "content": TableIndex(_contents_of_service, ("spec", "previous_spec")),
+        "endpoint": TableIndex(_endpoints_of_service, ("spec", "previous_spec", "endpoint.Ports")),
         "host": TableIndex(_hosts, ("spec", "is_removed")),
         "https_host": TableIndex(_https_hosts, ("spec", "is_removed")),
     },
@@ -366,6 +373,7 @@ REVISIONS: Table[Revision] = Table(
     {
         "service": _attribute_index("service_id"),
         "content": TableIndex(_contents_of_revision, ("spec",)),
+        "endpoint": TableIndex(lambda revision: list_endpoint_keys([revision.spec]), ("spec",)),
     },
     shared=frozenset({"spec"}),
 )

@@ -7,9 +7,9 @@ command, which is one Raft log entry.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any, Generic
+from typing import Any, Final, Generic
 
 from msgspec import structs
 
@@ -17,6 +17,7 @@ from api.cluster_errors import NameConflict, StaleVersion
 from manager.core.objects.meta import MetaCache, StoredObject
 from manager.core.store.command import Difference
 from manager.core.store.draft import StoreDraft, TableDraft
+from manager.core.store.errors import ChangeTooSlow
 from manager.core.store.query import Rows
 from manager.core.store.tables import (
     ACCESS_SETTINGS,
@@ -45,17 +46,25 @@ from manager.core.store.tables import (
     Table,
 )
 
+_MAX_QUICK_ROWS: Final = 5_000
+"""A change that reads more rows at once counts as slow: its work on them cannot be interrupted."""
+
 
 class _Journal:
     """The undo log of the running change, and the version and time for its writes."""
 
-    __slots__ = ("metas", "now_ns", "originals", "schema")
+    __slots__ = ("is_overdue", "metas", "now_ns", "originals", "schema")
 
     def __init__(self, now_ns: int, metas: MetaCache, schema: int) -> None:
         self.schema = schema
         self.now_ns = now_ns
         self.metas = metas
         self.originals: dict[tuple[str, str], tuple[TableDraft[Any], StoredObject | None]] = {}
+        self.is_overdue: Callable[[], bool] | None = None
+
+    def check_time(self, row_count: int = 0) -> None:
+        if self.is_overdue is not None and (row_count > _MAX_QUICK_ROWS or self.is_overdue()):
+            raise ChangeTooSlow
 
 
 class EditableRows(Rows[T]):
@@ -67,6 +76,22 @@ class EditableRows(Rows[T]):
         super().__init__(draft.table, draft)
         self._draft = draft
         self._journal = journal
+
+    def __iter__(self) -> Iterator[T]:
+        for item in super().__iter__():
+            self._journal.check_time()
+            yield item
+
+    def scan(self) -> Iterable[T]:
+        """Return all objects in no particular order."""
+        if self._journal.is_overdue is not None:
+            self._journal.check_time(len(self))
+        return super().scan()
+
+    def _ids(self, keys: dict[str, str]) -> Collection[str]:
+        ids = super()._ids(keys)
+        self._journal.check_time(len(ids))
+        return ids
 
     def create(self, item: T) -> T:
         """Add an object; return it as stored.
@@ -90,6 +115,7 @@ class EditableRows(Rows[T]):
 
     def remove(self, object_id: str) -> T:
         """Remove and return an object. Errors: the kind's NotFound."""
+        self._journal.check_time()
         old = self.require(object_id)
         self._draft.put(object_id, None)
         self._journal.originals.setdefault((self._table.kind, object_id), (self._draft, old))
@@ -97,6 +123,7 @@ class EditableRows(Rows[T]):
 
     def _write(self, old: T | None, item: T) -> T:
         table, journal = self._table, self._journal
+        journal.check_time()
         if table.name is not None:
             self._check_name(table.name(item), item.id)
         meta = journal.metas[journal.now_ns if old is None else old.meta.created_ns]
@@ -163,8 +190,12 @@ class Transaction:
         self._rows: dict[str, EditableRows[Any]] = {}
         self.now_ns = now_ns
 
-    def begin(self) -> None:
-        """Start the next change; earlier ones can no longer be undone."""
+    def begin(self, is_overdue: Callable[[], bool] | None = None) -> None:
+        """Start the next change; earlier ones can no longer be undone.
+
+        is_overdue: once it returns True, searches and writes raise ChangeTooSlow.
+        """
+        self._journal.is_overdue = is_overdue
         self._journal.originals.clear()
         self._journal.schema = self._draft.schema
 
@@ -197,6 +228,7 @@ class Transaction:
     def changes(self) -> Iterator[Difference]:
         """Yield (table, old object, new object) for each written object, in order."""
         for (_, object_id), (draft, old) in self._journal.originals.items():
+            self._journal.check_time()
             new: StoredObject | None = draft.get(object_id)
             if old is not None or new is not None:
                 yield draft.table, old, new

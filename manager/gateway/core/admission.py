@@ -11,13 +11,14 @@ from api.types.gateway import HTTP_PORT, HTTPS_PORT
 from api.types.services import ServiceSpec
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.vips import get_network_attachments, is_on_ingress
+from manager.core.endpoint_keys import ANY_HOST_KEY, format_host_key, list_port_keys
 from manager.core.ingress_labels import health_ports
 from manager.core.objects.service import Service
 from manager.core.rollout.changes import active_rollout, stable_service
-from manager.core.specs_in_use import specs_in_use
+from manager.core.specs_in_use import find_endpoint_users, specs_in_use
 from manager.core.store.transaction import Transaction
 from manager.gateway.core import split
-from manager.gateway.core.certificate_label import parse_certificate_label
+from manager.gateway.core.certificate_label import list_host_names, parse_certificate_label
 from manager.gateway.core.labels import HOST, PORT, http_settings, parse_http_labels
 from manager.gateway.core.networks import list_overlays
 
@@ -122,7 +123,9 @@ def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
         raise GatewayPortTaken(ports[0], spec.Name, spec.Name)
     if not hosts and not ports:
         return
-    for other, other_spec in _iter_other_specs(tx, service_id):
+    keys = [*map(format_host_key, list_host_names(spec.Labels))]
+    keys += list_port_keys((HTTP_PORT, HTTPS_PORT)) if hosts else [ANY_HOST_KEY]
+    for other, other_spec in _iter_other_specs(tx, keys, service_id):
         other_hosts = _get_host_paths(other_spec)
         if conflicting_hosts := hosts & other_hosts:
             raise HostTaken(min(conflicting_hosts), other.spec.Name)
@@ -132,12 +135,13 @@ def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
             raise GatewayPortTaken(other_ports[0], other.spec.Name, spec.Name)
 
 
-def _iter_other_specs(tx: Transaction, service_id: str) -> Iterator[tuple[Service, ServiceSpec]]:
-    """Yield the specs of all other services, including their rollback specs."""
-    for other in tx.services:
-        if other.id != service_id and not other.is_removed:
-            for spec in specs_in_use(tx, other):
-                yield other, spec
+def _iter_other_specs(
+    tx: Transaction, keys: list[str], service_id: str
+) -> Iterator[tuple[Service, ServiceSpec]]:
+    """Yield the specs of other services with these keys, including their rollback specs."""
+    for other in find_endpoint_users(tx, keys, service_id):
+        for spec in specs_in_use(tx, other):
+            yield other, spec
 
 
 def _get_host_paths(spec: ServiceSpec) -> set[str]:

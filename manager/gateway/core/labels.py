@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from ipaddress import ip_network
 from typing import Final
 
@@ -47,8 +48,13 @@ def http_settings(labels: Mapping[str, str]) -> HttpSettings | None:
     """Return a stored service's HTTP settings; None if its labels are absent or invalid."""
     if PORT not in labels:
         return None
+    return _parse_stored(tuple(item for item in labels.items() if item[0].startswith(PREFIX)))
+
+
+@lru_cache(maxsize=1024)  # the indexes and checks of one write ask for the same labels many times
+def _parse_stored(labels: tuple[tuple[str, str], ...]) -> HttpSettings | None:
     try:
-        return parse_http_labels(labels)
+        return parse_http_labels(dict(labels))
     except InvalidSpec:
         return None
 

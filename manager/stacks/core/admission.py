@@ -25,7 +25,7 @@ from manager.core.validate.names import quoted
 from manager.stacks.core.slots import count_wanted_tasks
 
 OBJECT_LIMIT: Final = 250
-"""The most objects of each kind. The leader checks and writes them without a pause."""
+"""The most objects of each kind. The leader checks and writes them in one transaction."""
 
 _MAX_DEADLINE_NS: Final = 7 * 24 * 3600 * SECOND_NS
 _NAME: Final = re.compile(r"[a-zA-Z0-9][-_.a-zA-Z0-9]{0,62}")

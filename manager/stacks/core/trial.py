@@ -10,6 +10,7 @@ from itertools import count, islice
 from msgspec import Struct
 from msgspec.structs import replace
 
+from api.errors import SkepError
 from api.types.nodes import NodeState
 from api.types.stacks import TaskForecast
 from api.types.tasks import TaskState, TaskStatus
@@ -179,6 +180,10 @@ class _Trial:
             for decision in decisions
             if isinstance(decision, Unschedulable)
         }
+        service_ids = {task.service_id for task in by_id.values()}
+        for service_id, error in self._scheduler.pop_errors().items():
+            if service_id in service_ids and not isinstance(error, SkepError):
+                raise error  # a bug, which must not look like a lack of nodes
         for task_id, reason in reasons.items():
             task = by_id[task_id]
             counts = self.unplaced.setdefault(task.service_id, Counter())

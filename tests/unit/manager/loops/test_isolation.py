@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
+from structlog.testing import capture_logs
 
 from api.cluster_errors import InvalidSpec
 from api.labels import MistypedLabel
@@ -103,6 +104,17 @@ async def test_task_that_the_scheduler_cannot_read_waits_with_the_reason() -> No
         await cluster.settle(lambda: len(cluster.running(good)) == 1)
 
         await cluster.settle(lambda: "cannot be scheduled" in cluster.tasks(old)[0].status.Err)
+
+
+async def test_schedulers_exception_is_logged_with_its_traceback() -> None:
+    with capture_logs() as logs:
+        async with service_cluster() as cluster:
+            bad = with_placement(Placement(Constraints=["nonsense"]))
+            old = await store_unchecked(cluster, bad)
+            await cluster.settle(lambda: any(task.status.Err for task in cluster.tasks(old)))
+
+    (record,) = [record for record in logs if record["event"] == "scheduler.failed"]
+    assert record["exc_info"].__traceback__ is not None
 
 
 async def test_service_whose_tasks_exceed_a_log_entry_does_not_stop_the_orchestrator() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 
@@ -381,3 +382,67 @@ async def test_write_past_the_limit_of_the_queue_is_told_when_to_retry(
     assert accepted == ["done", "done"]
     assert isinstance(refused, Overloaded)
     assert refused.retry_after_s == 5
+
+
+class SlowChange:
+    """Creates a service. In a thread, it then waits until it is released."""
+
+    def __init__(self) -> None:
+        self.has_started = threading.Event()
+        self.is_released = threading.Event()
+
+    def __call__(self, tx: Transaction) -> str:
+        with suppress(Exception):  # must not catch the interruption
+            tx.services.create(service("slow", "slow"))
+        assert threading.current_thread() is not threading.main_thread()
+        self.has_started.set()
+        assert self.is_released.wait(60)
+        return "done"
+
+
+async def test_slow_update_runs_in_a_thread_and_later_writes_see_it() -> None:
+    harness, slow = StoreHarness(EntryLimits(max_change_s=0)), SlowChange()
+    first = asyncio.create_task(harness.store.update(slow))
+    assert await asyncio.to_thread(slow.has_started.wait, 60)
+    second = asyncio.create_task(
+        harness.store.update(lambda tx: tx.services.create(service("b", "slow")))
+    )
+    assert harness.names() == []
+
+    slow.is_released.set()
+
+    assert await first == "done"
+    with pytest.raises(ServiceExists):
+        await second
+    assert harness.names() == ["slow"]
+    await harness.stop()
+
+
+async def test_slow_update_is_not_made_if_the_manager_stops_meanwhile() -> None:
+    harness, slow = StoreHarness(EntryLimits(max_change_s=0)), SlowChange()
+    update = asyncio.create_task(harness.store.update(slow))
+    assert await asyncio.to_thread(slow.has_started.wait, 60)
+
+    await harness.stop()
+    slow.is_released.set()
+
+    with pytest.raises(NotDone):
+        await update
+    assert harness.names() == []
+
+
+async def test_update_that_is_interrupted_leaves_none_of_its_writes_in_the_entry() -> None:
+    harness, threads = StoreHarness(EntryLimits(max_change_s=0.05)), []
+
+    def change(tx: Transaction) -> None:
+        threads.append(threading.current_thread())
+        tx.services.create(service("a", "a"))
+        while len(threads) == 1:
+            tx.services.find(name="a")
+
+    quick = harness.store.update(lambda tx: tx.services.create(service("b", "b")))
+    await asyncio.gather(harness.store.update(change), quick)
+
+    assert harness.names() == ["a", "b"]
+    assert [thread is threading.main_thread() for thread in threads] == [True, False]
+    await harness.stop()
