@@ -265,4 +265,60 @@ REPLACED_FILES: Final = _for_all_levels(
 )
 
 CHANGES: Final = tuple(value for value in [*vars().values()] if isinstance(value, BehaviorChange))
-"""All changes, in the order above."""
+"""All changes between 0.2.0 and 0.3.0, in the order above."""
+
+FORCED_RUNS: Final = _for_all_levels(
+    "`docker service update --force` on a scheduled job", "starts nothing", "runs the job"
+)
+VAULT_VALUES: Final = _for_all_levels(
+    "a template of a secret from Vault",
+    "prints a missing or empty nested field",
+    "fails for a missing or empty field at any depth, and the secret keeps its value",
+)
+VAULT_EXPIRY: Final = _for_all_levels(
+    "a credential from Vault that expires without a lease",
+    "expires in the task, or changes a synced secret at every interval",
+    "is fetched again in time, and is refused for a new synced secret",
+)
+CORRECTIONS: Final = (
+    FORCED_RUNS,
+    VAULT_VALUES,
+    VAULT_EXPIRY,
+    _for_all_levels(
+        "an HTTPS certificate that clients cannot use",
+        "replaces a working one",
+        "is refused in place of a working one",
+    ),
+    _for_all_levels(
+        "a command that would lock its sender out",
+        "is refused only for `access apply` and `grant rm`",
+        "needs `--force`",
+    ),
+    _for_all_levels(
+        "a user without `reveal` or `logs`",
+        "sees command lines, images' variables, builds' arguments and health checks' output",
+        "sees `(hidden)` for command lines, images' variables, builds' arguments and health "
+        "checks' output",
+    ),
+    _for_all_levels(
+        "`skep stack plan` during a deploy", "exits with 0", "exits with 1, as a deploy is refused"
+    ),
+    _for_all_levels(
+        "a change of autolock or of a node's role",
+        "returns when it is stored",
+        "returns when it has taken effect",
+    ),
+    _for_all_levels(
+        "an invalid `--link-local-ip` or `--device`, or an unknown attribute of an LLB source",
+        "is ignored",
+        "is refused",
+        needs_swarm=False,
+    ),
+    _for_all_levels(
+        "the start of an exec whose container has stopped",
+        "gets 409",
+        "gets 404, as with Docker",
+        needs_swarm=False,
+    ),
+)
+"""The wrong results of 0.3.0 whose correction scripts can notice."""

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from agent.core.upgrade import UpgradeFinding
 from api import compatibility as changes
-from api.compatibility import CHANGES, NEWEST_LEVEL, BehaviorChange, CompatibilityLevel
+from api.compatibility import CHANGES, CORRECTIONS, NEWEST_LEVEL, BehaviorChange, CompatibilityLevel
 from api.labels import LabelScope, check_labels
 from api.types.services import Service, ServiceSpec
 from manager.core.features import WriteRequest, find_missing_feature
@@ -24,12 +24,14 @@ class LevelInfo(Struct, frozen=True, kw_only=True):
 
     has_levels:  the release that will start can keep old behaviour.
     services:    None if this node cannot list them.
+    adds_corrections:  the upgrade leads from 0.3.0 or earlier to a later release.
     """
 
     level: CompatibilityLevel
     has_levels: bool = True
     is_in_swarm: bool = True
     services: Sequence[Service] | None = None
+    adds_corrections: bool = False
 
 
 def _has_rollouts(spec: ServiceSpec) -> bool:
@@ -84,6 +86,7 @@ _IS_AFFECTED: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
         get_stop_delay_ns(spec) != get_stop_delay_ns(spec, has_default=False)
     ),
     changes.DOCKER_SOCKET: _mounts_docker_socket,
+    changes.FORCED_RUNS: lambda spec: "skep.schedule" in spec.Labels,
 }
 
 
@@ -108,6 +111,13 @@ def check_behavior_changes(info: LevelInfo) -> Iterator[UpgradeFinding]:
         yield UpgradeFinding(f"These changes since {info.level} apply with the upgrade:")
         yield from (
             _describe(change, info.services or ()) for change in newer if change not in kept
+        )
+    if info.adds_corrections:
+        yield UpgradeFinding("These corrections since 0.3.0 apply with the upgrade:")
+        yield from (
+            _describe(change, info.services or ())
+            for change in CORRECTIONS
+            if info.is_in_swarm or not change.needs_swarm
         )
     if newer and info.is_in_swarm and info.services is None:
         yield UpgradeFinding("Run this on a manager with a quorum to see the affected services.")

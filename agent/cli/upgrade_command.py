@@ -160,15 +160,19 @@ def _run_checks(
             yield from check_tcp_clients(command_line, running_version)
     swarm = info.get("Swarm") or {}
     yield from _check_swarm(socket, swarm, release)
-    if release.schema >= max_schema_of_release(CompatibilityLevel.V0_3):
+    schema_of_0_3 = max_schema_of_release(CompatibilityLevel.V0_3)
+    if release.schema >= schema_of_0_3:
+        has_levels = release.schema > schema_of_0_3
+        is_upgraded = running_version not in ("", "0.1.0", "0.2.0", "0.3.0")
         is_manager = bool(swarm.get("ControlAvailable"))
         is_member = swarm.get("LocalNodeState", "inactive") != "inactive"
         yield from check_behavior_changes(
             LevelInfo(
                 level=_find_level(socket, root, running_version, is_manager=is_manager),
-                has_levels=release.schema > max_schema_of_release(CompatibilityLevel.V0_3),
+                has_levels=has_levels,
                 is_in_swarm=is_member if info else (root / "swarm/node.json").exists(),
                 services=_fetch_services(socket) if is_manager else None,
+                adds_corrections=has_levels and not is_upgraded,
             )
         )
 

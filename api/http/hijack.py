@@ -48,7 +48,7 @@ class Connection(Protocol):
 
     @property
     def wants_upgrade(self) -> bool:
-        """Whether the request asked for `Connection: Upgrade`."""
+        """Whether the request has an `Upgrade` header or `Connection: Upgrade`."""
         ...
 
     @property

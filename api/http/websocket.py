@@ -63,8 +63,9 @@ def check_handshake(request: Request) -> str:
     Errors:  InvalidArgument (no handshake), Forbidden (another origin).
     """
     key = request.headers.get("sec-websocket-key", "")
-    connection = get_connection(request.scope)
-    if not key or connection is None or not connection.wants_upgrade:
+    # Unlike other upgrades, a websocket needs the Connection header (RFC 6455, section 4.2.1).
+    asks_to_upgrade = "upgrade" in request.headers.get("connection", "").lower()
+    if not key or not asks_to_upgrade or get_connection(request.scope) is None:
         raise InvalidArgument("this needs a websocket: the request has no handshake")
     if request.headers.get("sec-websocket-version") != "13":
         raise InvalidArgument("unsupported websocket version: only 13 is supported")

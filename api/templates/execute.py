@@ -222,8 +222,10 @@ class _Execution:
         if isinstance(value, dict):
             self._budget.spend_steps(len(value))
             return sorted(value.items())
-        if isinstance(value, list | Missing) or value is None:
-            return enumerate(value or ())
+        if isinstance(value, list):
+            return enumerate(value)
+        if value is None or isinstance(value, Missing):
+            return ()
         if not isinstance(value, int) or isinstance(value, bool):
             raise TemplateError(f"range can't iterate over a value of type {type_name(value)}")
         if variable_count > 1:

@@ -42,7 +42,7 @@ def list_examples(module) -> list[tuple[str, str]]:
 
 @each_process
 async def test_process_can_load_every_router(eager, lazy, packages, app_class) -> None:
-    app = app_class()
+    app = app_class(ALLOW_ALL)
     app.include_lazily(lazy)
     for module in eager:
         app.include_router(module.router)

@@ -27,7 +27,7 @@ from api.access.request import OwnedObject
 from api.http import server_tls
 from api.http.app import Api
 from api.http.authentication import MAX_PUBLIC_BODY_BYTES
-from api.http.bodies import JsonResponse, read_body
+from api.http.bodies import EncodedJsonResponse, JsonResponse, read_body
 from api.http.enforcer import PolicyEnforcer
 from api.http.listeners import ListenerAccess, TcpAddress, listen
 from api.http.principals import get_access_request, get_principal
@@ -130,10 +130,10 @@ def create_app(source: Source, forwarded: list[str]) -> Api:
     router = Router()
 
     @router.get("/version")
-    async def describe(request: Request) -> JsonResponse:
+    async def describe(request: Request) -> EncodedJsonResponse:
         checked, principal = get_access_request(request.scope), get_principal(request.scope)
         facts = {"user": checked.user, "kind": principal.kind, "groups": principal.groups}
-        return JsonResponse({**facts, "headers": list(request.headers)})
+        return EncodedJsonResponse(json.dumps({**facts, "headers": list(request.headers)}).encode())
 
     @router.post("/containers/create")
     async def create(request: Request) -> JsonResponse:

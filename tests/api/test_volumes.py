@@ -17,6 +17,7 @@ from engine.volumes.env import VolumesEnv
 from engine.volumes.store import VolumeStore
 from tests.api.served import Client, serve
 from tests.fakes.clock import FakeClock
+from tests.fakes.container_io import ContainerHarness
 from tests.fakes.pinned_paths import FakePinnedPaths
 from tests.fakes.records import FakeRecords
 from tests.fakes.volume_disk import FakeVolumeDisk
@@ -36,6 +37,7 @@ async def client(env: VolumesEnv, tmp_path: Path) -> AsyncIterator[Client]:
     """Return a client of the volume routes."""
     app = Api(ALLOW_ALL)
     app.state.volumes_env = env
+    app.state.containers_env = ContainerHarness(tmp_path).env  # for the compatibility level
     app.include_router(volumes.router)
     async with serve(app, tmp_path / "api.sock") as connected:
         yield connected

@@ -45,7 +45,7 @@ class SyncOutdated(Conflict):
 async def fetch_value(env: ClusterEnv, secret: Secret) -> bytes:
     """Return a synced secret's value in Vault. Errors: InvalidArgument, VaultError."""
     group, source = parse_member(secret)
-    previous = None
+    previous: bytes | None = None
     for _ in range(_MAX_FIRST_READS):
         reading = await _read(env, secret, group)
         data = build_data(secret.spec, source, reading.fields)

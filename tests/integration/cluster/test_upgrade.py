@@ -240,7 +240,9 @@ def test_cluster_of_the_third_release_keeps_its_tasks_and_its_behavior(tmp_path:
         first.docker("service", "update", "-d", "--env-add", "ROUND=2", "web")
         wait_until(lambda: _rollout(first) == ("paused", 50), "the canary's pause", 60)
         before = container_ids(hosts)
-        assert "compatibility" not in first.skep("upgrade", "--check")
+        check = first.skep("upgrade", "--check")
+        assert "compatibility" not in check
+        assert "corrections since 0.3.0" in check
 
         for host, program in ((second, None), (second, release), (second, None), (first, None)):
             assert _schema(first) == 3

@@ -68,15 +68,13 @@ def test_every_changed_entry_of_the_third_release_is_accounted_for() -> None:
 
 def test_manual_has_a_row_for_each_change_under_the_right_heading() -> None:
     page = (ROOT / "docs/compatibility-levels.md").read_text()
-    _, kept, others = page.split("\n## Changes that ")
+    _, *sections = re.split(r"\n## (?:Changes that|Corrections) ", page)
+    kept = [change for change in CHANGES if change.is_kept]
+    others = [change for change in CHANGES if not change.is_kept]
 
-    for section, is_kept in ((kept, True), (others, False)):
+    for section, changes in zip(sections, (kept, others, table.CORRECTIONS), strict=True):
         rows = re.findall(r"^\| (.+) \| (.+) \| (.+) \|$", section, re.MULTILINE)[1:]
-        assert rows == [
-            (change.subject, change.before, change.after)
-            for change in CHANGES
-            if change.is_kept is is_kept
-        ]
+        assert rows == [(change.subject, change.before, change.after) for change in changes]
 
 
 def test_only_kept_changes_are_withheld_and_only_below_their_level() -> None:

@@ -69,3 +69,12 @@ def test_node_outside_a_swarm_gets_only_its_own_changes() -> None:
 
 def test_newest_level_has_no_changes_to_name() -> None:
     assert report(level=table.NEWEST_LEVEL, services=[]) == ""
+
+
+def test_upgrade_from_the_third_release_names_each_correction() -> None:
+    job = service("backup", Labels={"skep.schedule": "0 3 * * *"})
+
+    text = report(level=table.NEWEST_LEVEL, adds_corrections=True, services=[job])
+
+    assert [change for change in table.CORRECTIONS if change.after not in text] == []
+    assert f"{table.FORCED_RUNS.after}. Affected: backup.\n" in text

@@ -69,10 +69,12 @@ def test_entitlement_allows_its_fields(teams):
 
 def test_reserved_fields_need_an_administrator(teams):
     teams.create("erin", "shop_web")
-    for change in RESERVED.values():
-        with refused("erin lacks the role admin"):
+    for name, change in RESERVED.items():
+        is_vault = name == "token for Vault"
+        reason = r"add \* to 'vault-paths'" if is_vault else "erin lacks the role admin"
+        with refused(reason):
             teams.create("erin", "shop_new", change)
-        with refused("erin lacks the role admin"):
+        with refused(reason):
             teams.change("erin", "shop_web", change)
 
 

@@ -3,7 +3,7 @@
 `READERS` names the module that applies or refuses a field, and the test checks that it reads the
 field. `WARNED` has a request for each field that causes a warning. `WITHOUT_EFFECT` gives the
 reason for each of the rest. A new field fails until it is in one of them. The settings of
-containers are tried one by one in tests/unit/engine/containers/test_request_fields.py.
+containers are tried one by one in tests/unit/engine/containers/test_create_fields.py.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from manager.cluster.networks.create import parse_network_request
 from manager.core.validate.ignored import list_ignored_swarm_fields
 from manager.core.validate.services import check_service_spec
 from protos.buildkit import control_pb2, gateway_pb2
-from tests.unit.engine.containers import test_request_fields as containers
+from tests.unit.engine.containers import test_create_fields as containers
 
 ROOT = Path(__file__).parents[3]
 REQUEST_TYPES = (

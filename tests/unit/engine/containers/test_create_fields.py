@@ -70,7 +70,8 @@ COMPANIONS: dict[str, dict[str, Any]] = {
     "VolumeDriver": {"Volumes": {"/v": {}}},
     "ConsoleSize": {"Tty": True},
 }
-# These act after the start, or on another kind of host: see tests/unit/api/test_request_fields.py.
+# These act after the start, or on another kind of host:
+# see tests/unit/api/test_types_request_fields.py.
 APPLIED_ELSEWHERE = {
     "Healthcheck", "StopSignal", "StopTimeout", "Shell", "StdinOnce", "ExposedPorts", "Labels",
     "RestartPolicy", "AutoRemove", "UsernsMode",
