@@ -29,6 +29,7 @@ from agent.swarm.info import SwarmView
 from agent.swarm.networks import NodeNetworksEnv
 from agent.swarm.role_change import wait_for_role_change
 from api.access.control import AccessControl
+from api.access.unrestricted import UNRESTRICTED
 from api.audit.recorder import DIRECTORY_NAME
 from api.http.app import Api, LazyRoutes
 from api.http.listeners import Listener, ListenerAccess, listen
@@ -132,6 +133,7 @@ def install_networks(swarm: SwarmWiring, app: Api, engine: Engine) -> None:
         swarm.manager,
         drop_network,
         list_interfaces,
+        guard=UNRESTRICTED,
     )
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 import structlog
 
+from api.access.unrestricted import UNRESTRICTED
 from api.data_root import JSON_LOGS_DIRECTORY, JSON_LOGS_MARKER
 from api.http.app import Api, LazyRoutes
 from engine.adapters.database import open_records
@@ -259,6 +260,7 @@ def _create_images_env(
         transfers=transfers,
         uploads=uploads,
         platform=OciPlatform(os="linux", architecture=host_info.platform),
+        access=UNRESTRICTED,
     )
 
 

@@ -18,6 +18,7 @@ from agent.core.host_bindings import has_subnets, resolve_subnets
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import ExitStatus, RunningContainer
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.errors import Internal, NoSuchContainer, NotFound, NotModified, SkepError
 from api.references import parse_normalized
 from api.signals import parse_signal
@@ -80,8 +81,9 @@ class EngineExecutor:
         used. The image's signature is verified here, where the credentials are known.
         """
         admission = self._get_admission(owner, confinement)
-        images = self._env.images if admission is None else admission.select_images(owner)
-        pull_key = f"{reference} {auth} {images.access.home if images.access else ''}"
+        images = self._env.images if admission is UNRESTRICTED else admission.select_images(owner)
+        home = "" if images.access is UNRESTRICTED else images.access.home
+        pull_key = f"{reference} {auth} {home}"
         pull_task = self._pulls.get(pull_key)
         if pull_task is None:
             pull_task = asyncio.ensure_future(self._pull_or_refresh(images, reference, auth))
@@ -260,9 +262,9 @@ class EngineExecutor:
             await remove(self._env, container_id, force=True, volumes=True)
         self._overlay.preallocated.discard(container_id)
 
-    def _get_admission(self, owner: str, confinement: Confinement) -> Admission | None:
+    def _get_admission(self, owner: str, confinement: Confinement) -> Admission | Unrestricted:
         if self._env.scopes.get_policy() is None and not confinement:
-            return None
+            return UNRESTRICTED
         from engine.access.tasks import create_admission  # noqa: PLC0415 - off in most clusters
 
         return create_admission(self._env, owner, confinement)
@@ -297,7 +299,7 @@ class EngineExecutor:
         self, container_id: str, condition: Callable[[ContainerRecord], bool]
     ) -> ContainerRecord:
         """Wait until the record meets the condition; return it. Errors: NoSuchContainer."""
-        subscription = self._env.events.subscribe()
+        subscription = self._env.events.subscribe(UNRESTRICTED)
         try:
             while not condition(record := self._get_record(container_id)):
                 await subscription.next()

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from agent.plugins.reconcile import list_granted_privileges, reconcile
 from agent.tasks.controller import TaskFailed
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Conflict
 from api.types.assignments import AssignedTask
 from engine.plugins.core.record import PluginRecord
@@ -86,7 +87,7 @@ class PluginController:
             if record.is_enabled == self._spec.disabled:
                 state = "enabled" if record.is_enabled else "disabled"
                 raise TaskFailed(f"the plugin {name} was {state}")
-            with closing(env.events.subscribe()) as subscription:
+            with closing(env.events.subscribe(UNRESTRICTED)) as subscription:
                 await subscription.next()
 
     async def shut_down(self) -> None:

@@ -19,6 +19,7 @@ from agent.core.addresses import Interface
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error, is_control_available
 from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from api.access.principal import Principal
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from api.errors import Forbidden, NoSuchNetwork, Overloaded, SkepError
 from api.filters import Filters, passes_label_filters
@@ -92,7 +93,7 @@ class NodeNetworksEnv:
     manager: LocalManagerClient
     drop_network: Callable[[str], Awaitable[None]]
     list_interfaces: Callable[[], Awaitable[list[Interface]]]
-    guard: NetworkGuard | None = None
+    guard: NetworkGuard | Unrestricted
     principal: Principal | None = None
     on_forwarded: Callable[[], None] | None = None
 
@@ -153,7 +154,7 @@ async def inspect_node_network(
         network = replace(network, Containers=on_node.Containers)
         if record.is_instance and not network.IPAM.Config:  # each node has its own subnets
             network = replace(on_node, Created=network.Created, Services=network.Services)
-    return env.guard.hide_other_containers(network) if env.guard else network
+    return env.guard.hide_other_containers(network) if env.guard is not UNRESTRICTED else network
 
 
 async def create_node_network(
@@ -165,7 +166,7 @@ async def create_node_network(
              ScopeDowngrade; NetworkExists, even if a network of the other scope has the name.
     """
     if request.ConfigOnly or (request.Driver != _OVERLAY and request.Scope != SWARM):
-        owner = env.guard.choose_owner(request) if env.guard else ""
+        owner = env.guard.choose_owner(request) if env.guard is not UNRESTRICTED else ""
         if await _has_swarm_network(dataclasses.replace(env, principal=None), request.Name):
             raise NetworkExists(request.Name)
         warning = check_network_labels(request, level)
@@ -191,7 +192,11 @@ async def _check_driver(env: NodeNetworksEnv, request: NetworkCreateRequest) -> 
     """Reject a swarm network that no node could create; return a warning."""
     driver, options = request.Driver, request.Options or {}
     # The manager refuses plugins to restricted users, who must not learn which exist.
-    if driver not in {"", _OVERLAY} and env.guard is None and names_plugin(env.engine, request):
+    if (
+        driver not in {"", _OVERLAY}
+        and env.guard is UNRESTRICTED
+        and names_plugin(env.engine, request)
+    ):
         await (await env.engine.drivers.load_plugins(driver)).resolve_plugins(request)
     if driver not in DRIVERS:
         return ""
@@ -204,7 +209,7 @@ async def remove_node_network(env: NodeNetworksEnv, ref: str) -> None:
     """Remove a local or swarm-scoped network. Errors: as for creating a network."""
     local_record = await _find_local(env, ref)
     if local_record is not None:
-        if env.guard:
+        if env.guard is not UNRESTRICTED:
             env.guard.check_removal(local_record)
         for other in env.engine.store.whole.all():
             # An instance outlives its last container by some seconds.
@@ -252,7 +257,7 @@ async def prune_node_networks(
 
 async def _inspect_on_node(env: NodeNetworksEnv, ref: str) -> Network:
     network = await inspect(env.engine, ref)
-    return env.guard.hide_other_containers(network) if env.guard else network
+    return env.guard.hide_other_containers(network) if env.guard is not UNRESTRICTED else network
 
 
 def _get_whole(env: NodeNetworksEnv) -> NetworksEnv:

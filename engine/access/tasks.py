@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from api.access.fields.mounts import list_target_requirements
 from api.access.fields.references import check_reference
 from api.access.scopes import ScopeIndex, build_implied_scope
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.data_root import has_counterpart
 from api.errors import NoSuchImage, PermissionDenied
 from api.references import parse_normalized
@@ -36,12 +37,12 @@ _ROLES_WITHIN_DEPLOYER: Final = frozenset({"viewer", "operator", "deployer"})
 
 def create_admission(
     env: ContainersEnv, stack: str, confinement: Confinement
-) -> TaskAdmission | None:
-    """Return the admission of a stack's task; None if only administrators can have written it."""
+) -> TaskAdmission | Unrestricted:
+    """Return the admission of a stack's task, unless only administrators can have written it."""
     scopes = env.scopes.get_index() or ScopeIndex(())
     if stack not in scopes.by_stack and confinement is Confinement.STACK:
         scopes = ScopeIndex([build_implied_scope(stack)])
-    return TaskAdmission(env, scopes) if confinement or stack in scopes.by_stack else None
+    return TaskAdmission(env, scopes) if confinement or stack in scopes.by_stack else UNRESTRICTED
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+from api.access.unrestricted import UNRESTRICTED
 from engine.builder.attestations.capture import capture_provenance, warn_unsupported_options
 from engine.builder.cache.prune import collect_garbage
 from engine.builder.client import BuildClient
@@ -41,7 +42,7 @@ async def build(
 
     Errors:  DockerfileError, StepFailed, and errors of the client, registries and the disk.
     """
-    if env.access is not None:
+    if env.access is not UNRESTRICTED:
         env.access.check_options(request.options)
     now_ns = env.clock.now_ns
     started_ns, sources = now_ns(), SourceFetcher(env, client, journal)
@@ -90,7 +91,7 @@ async def _build(
         )
         plan = await resolve_plan(definition, request.options, base_images, linter)
         options = request.options
-        if env.access is not None:
+        if env.access is not UNRESTRICTED:
             options = env.access.admit(options, plan)
         report_lint_warnings(linter, definition, journal)
         warn_unsupported_options(request, definition, journal)

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from api.access.unrestricted import Unrestricted
 from engine.builder.cache.directories import CacheDirectories
 from engine.builder.cache.partitions import CachePartitions
 from engine.builder.cache.store import LayerCache
@@ -63,9 +64,9 @@ class BuildEnv:
     running_steps: RunningSteps
     active_builds: ActiveBuilds
     history_dir: Path
+    access: BuildAccess | Unrestricted
     namespace: str = ""  # the owner of the cache, the history and the active builds
     partitions: CachePartitions | None = None  # only in the administrators' environment
-    access: BuildAccess | None = None  # only for a restricted user
 
     @property
     def export_id_maps(self) -> IdMaps | None:

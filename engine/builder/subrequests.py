@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Unsupported
 from engine.builder.client import BuildClient
 from engine.builder.dockerfile.errors import DockerfileError
@@ -49,7 +50,7 @@ async def run_subrequest(
         raise Unsupported(f"unsupported request {subrequest}")
     if subrequest == "frontend.subrequests.describe":
         return _to_metadata(*_describe_subrequests())
-    if env.access is not None:
+    if env.access is not UNRESTRICTED:
         env.access.check_options(request.options)
     fetcher = SourceFetcher(env, client, journal)
     try:

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from api.access.unrestricted import UNRESTRICTED
 from engine.builder.cache.directories import CacheDirectories
 from engine.builder.cache.partitions import CachePartitions, PartitionRecords
 from engine.builder.cache.store import LayerCache
@@ -64,6 +65,7 @@ def create_build_env(
         running_steps=RunningSteps(containers.kernel.features().cpus),
         active_builds=ActiveBuilds(),
         history_dir=root / "history",
+        access=UNRESTRICTED,
     )
     # Partitions appear later, when the caller has moved the contents of `resources` elsewhere.
     partition_resources = resources.enter_context(ExitStack())

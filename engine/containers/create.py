@@ -11,6 +11,7 @@ from typing import Protocol
 import structlog
 from msgspec.structs import replace
 
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.data_root import data_root_hint
 from api.errors import Conflict, InvalidArgument, SkepError
 from api.ids import new_id
@@ -66,7 +67,7 @@ async def create(
     is_task: bool = False,
     shallow_read_only: bool = False,
     owner: str | None = None,
-    admission: Admission | None = None,
+    admission: Admission | Unrestricted,
 ) -> ContainerCreateResponse:
     """Create a container atomically.
 
@@ -83,7 +84,7 @@ async def create(
     Errors:  InvalidArgument, NoSuchImage, NameInUse, UntrustedImage, Internal; NotFound if the
              image exists, but not for the platform: clients then pull it.
     """
-    if admission is not None:
+    if admission is not UNRESTRICTED:
         env = dataclasses.replace(env, images=admission.select_images(owner or ""))
     container_id = new_id()
     async with AsyncExitStack() as rollback:
@@ -111,7 +112,7 @@ async def create(
         record = replace(
             record, owner=find_labelled_stack(request.Labels) if owner is None else owner
         )
-        if admission is not None:
+        if admission is not UNRESTRICTED:
             record = admission.adjust(replace(record, is_restricted=True))
             admission.check(record)
         warnings += await _prepare_bind_sources(env, record.mounts)
@@ -122,7 +123,7 @@ async def create(
             secret_env=dict(secret_env or {}),
         )
         await _create_resources(env, record, rollback)
-        if admission is not None:
+        if admission is not UNRESTRICTED:
             admission.check(record)  # another request may have created a volume meanwhile
         env.store.set(record)
         rollback.pop_all()

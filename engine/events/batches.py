@@ -8,6 +8,7 @@ from contextlib import closing, suppress
 
 import msgspec
 
+from api.access.unrestricted import Unrestricted
 from api.types.cluster_events import KEEPALIVE_S, ContainerEventBatch
 from engine.events.bus import EventBus, EventCheck
 from process.clock import Clock
@@ -21,7 +22,7 @@ async def stream_batches(
     after_ns: int,
     *,
     include_execs: bool,
-    check: EventCheck | None = None,
+    check: EventCheck | Unrestricted,
 ) -> AsyncIterator[bytes]:
     """Yield batches as JSON lines: the history after `after_ns` at once, and then new events.
 
@@ -43,7 +44,7 @@ async def stream_batches(
 
 
 def read_batch(
-    bus: EventBus, after_ns: int, *, include_execs: bool, check: EventCheck | None = None
+    bus: EventBus, after_ns: int, *, include_execs: bool, check: EventCheck | Unrestricted
 ) -> ContainerEventBatch:
     """Return the container events from the history that are later than `after_ns`."""
     events = [

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 
 import structlog
 
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.types.events import EventActor, EventMessage
 from process.clock import Clock
 
@@ -70,7 +71,7 @@ class EventBus:
     ) -> None:
         self._clock = clock
         self._history: deque[tuple[EventMessage, str]] = deque(maxlen=history)
-        self._subscriptions: dict[EventSubscription, EventCheck | None] = {}
+        self._subscriptions: dict[EventSubscription, EventCheck | Unrestricted] = {}
         self._max_backlog = backlog
         self._last_ns = 0
         self.history_start_ns = clock.now_ns() - 1
@@ -119,14 +120,14 @@ class EventBus:
         for subscription in [
             candidate
             for candidate, check in self._subscriptions.items()
-            if (shown := message if check is None else check(message, owner)) is not None
+            if (shown := message if check is UNRESTRICTED else check(message, owner)) is not None
             and not candidate.offer(shown)
         ]:
             log.warning("events.listener_dropped", backlog=self._max_backlog)
             self.unsubscribe(subscription)
 
     def history(
-        self, since_ns: int | None, until_ns: int | None, check: EventCheck | None = None
+        self, since_ns: int | None, until_ns: int | None, check: EventCheck | Unrestricted
     ) -> list[EventMessage]:
         """Return the retained events from `since_ns` to `until_ns`, inclusive, oldest first."""
         return [
@@ -134,10 +135,10 @@ class EventBus:
             for message, owner in self._history
             if (since_ns is None or message.timeNano >= since_ns)
             and (until_ns is None or message.timeNano <= until_ns)
-            and (shown := message if check is None else check(message, owner)) is not None
+            and (shown := message if check is UNRESTRICTED else check(message, owner)) is not None
         ]
 
-    def subscribe(self, check: EventCheck | None = None) -> EventSubscription:
+    def subscribe(self, check: EventCheck | Unrestricted) -> EventSubscription:
         """Return a subscription to all events published after this call."""
         subscription = EventSubscription(self, self._max_backlog)
         self._subscriptions[subscription] = check

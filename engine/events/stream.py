@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 import msgspec
 
+from api.access.unrestricted import Unrestricted
 from api.errors import InvalidArgument
 from api.types.events import EventMessage
 from engine.core.event_filters import EventFilters, compile_filters
@@ -33,7 +34,7 @@ class EventQuery(msgspec.Struct, frozen=True, kw_only=True):
     legacy: bool = False
     is_json_seq: bool = False
     hide_image_create: bool = False
-    check: EventCheck | None = None
+    check: EventCheck | Unrestricted
 
 
 class EventStream:

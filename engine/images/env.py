@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.references import Reference
 from engine.events.bus import EventBus
 from engine.images.store import ImageStore
@@ -37,7 +38,7 @@ class ImagesEnv:
 
     `container_image_refs` returns the image of each container. It returns the same object until
     a container changes, so callers can cache by identity. `transfers` runs downloads, `uploads`
-    runs pushes. `platform` is the host's platform, in OCI spelling (amd64). `access` is set for a
+    runs pushes. `platform` is the host's platform, in OCI spelling (amd64). `access` limits a
     restricted user or a scope's task; `store` is then a view (see access/views.py).
     """
 
@@ -52,25 +53,29 @@ class ImagesEnv:
     transfers: Transfers
     uploads: Transfers
     platform: OciPlatform
-    access: ImageAccess | None = None
+    access: ImageAccess | Unrestricted
 
     @property
     def event_owner(self) -> str:
         """The stack that owns the events of operations, or ""."""
-        return "" if self.access is None else self.access.stack
+        return "" if self.access is UNRESTRICTED else self.access.stack
 
     @property
     def namespace(self) -> str:
         """The namespace of what operations store; "" if that is shared."""
-        return "" if self.access is None or self.store is self.store.whole else self.access.home
+        return (
+            ""
+            if self.access is UNRESTRICTED or self.store is self.store.whole
+            else self.access.home
+        )
 
     def check_names(self, references: Iterable[Reference]) -> None:
         """Refuse names that the user may not give to an image. Errors: PermissionDenied."""
-        if self.access is not None:
+        if self.access is not UNRESTRICTED:
             for reference in references:
                 self.access.check_name(reference)
 
     async def check_registry(self, domain: str) -> None:
         """Refuse a registry that the user may not send requests to. Errors: PermissionDenied."""
-        if self.access is not None:
+        if self.access is not UNRESTRICTED:
             await self.access.check_registry(domain, self.settings.current.insecure_registries)

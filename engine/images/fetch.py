@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from api.ids import short_id
 from api.references import Reference
@@ -38,7 +39,7 @@ async def fetch_layer(
         )
         # A scope must not receive the bytes that another repository sends for this digest,
         # nor the error that another scope's credentials cause.
-        source = "" if env.access is None else f"{env.namespace}/{reference.name}"
+        source = "" if env.access is UNRESTRICTED else f"{env.namespace}/{reference.name}"
         download = _create_download(env, reference, plan.blob, auth, source)
         await env.transfers.run_or_join(digest + source, download, bar)
     progress.report_step("Download complete", layer_id)

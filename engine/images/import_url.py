@@ -8,6 +8,7 @@ from contextlib import aclosing
 from dataclasses import replace
 from urllib.parse import urlsplit
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Internal, InvalidArgument, NotFound, SkepError
 from api.url_credentials import strip_credentials
 from engine.images.env import ImagesEnv
@@ -34,7 +35,7 @@ async def import_url(
     Errors:  as `import_image`; PermissionDenied, NotFound, Internal (the server fails).
     """
     url = _parse_source(source)
-    if env.access is not None:
+    if env.access is not UNRESTRICTED:
         env.access.check_download()
     public_url = _QUERY.sub("", strip_credentials(url))
     spec = replace(spec, message=spec.message or f"Imported from {public_url}")

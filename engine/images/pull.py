@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from msgspec import Struct
 from msgspec.structs import replace
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument, NoSpaceLeft, NotFound
 from api.ids import short_id
 from api.references import Reference, is_digest, parse_normalized
@@ -296,7 +297,7 @@ async def _register(
     digest_name, *tags = names
     combined = None
     # In a scope, a tag next to a registry's digest must not lead to an image that was built there.
-    if tags and request.keep_other_platforms and env.access is None:
+    if tags and request.keep_other_platforms and env.access is UNRESTRICTED:
         combined = await combine_platforms(env, tags[0], image, index, holds)
     names = [digest_name] if combined else names
     is_private = has_credentials(request.auth) and env.store.has_policy()
@@ -346,7 +347,7 @@ async def _fetch_config(
     """Return the configuration, from the store if possible. Errors: InvalidArgument (digest)."""
     if blob.size > MAX_CONFIG_BYTES:
         raise InvalidArgument(f"image configuration is larger than {MAX_CONFIG_BYTES} bytes")
-    if env.blobs.has(blob.digest) and (env.access is None or env.store.find(blob.digest)):
+    if env.blobs.has(blob.digest) and (env.access is UNRESTRICTED or env.store.find(blob.digest)):
         return await asyncio.to_thread(env.blobs.read, blob.digest)
     document = await env.registry.read_blob(reference, blob, request.auth)
     if digest_of(document, algorithm_of(blob.digest)) != blob.digest:

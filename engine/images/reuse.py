@@ -10,6 +10,7 @@ import asyncio
 import hashlib
 from collections.abc import Iterator
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Internal, InvalidArgument
 from api.references import Reference
 from engine.images.env import ImagesEnv
@@ -18,7 +19,7 @@ from engine.images.record import ImageRecord
 
 def may_reuse_blob(env: ImagesEnv, source: Reference, digest: str, diff_id: str = "") -> bool:
     """Return whether a stored blob can replace a download; with `diff_id`, also its check."""
-    if env.access is not None and not any(
+    if env.access is not UNRESTRICTED and not any(
         digest == stored_digest and diff_id in {"", stored_diff_id}
         for image in env.store.list_reusable(source.name)
         for stored_digest, stored_diff_id in _list_layers(image)
@@ -29,7 +30,7 @@ def may_reuse_blob(env: ImagesEnv, source: Reference, digest: str, diff_id: str 
 
 async def verify_diff_id(env: ImagesEnv, digest: str, diff_id: str) -> None:
     """Check a scope's blob for a layer that is already unpacked. Errors: InvalidArgument."""
-    if env.access is None or digest == diff_id:
+    if env.access is UNRESTRICTED or digest == diff_id:
         return
     if any((digest, diff_id) in _list_layers(image) for image in env.store.all()):
         return

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from api.filters import to_prune_filters
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body, while_connected
@@ -99,9 +100,9 @@ async def create_container(
         query.text("name"),
         platform=query.text("platform") if version >= PLATFORM_SINCE else "",
         # A scope's read-only host paths allow no writable submounts, whatever the client.
-        shallow_read_only=version < RECURSIVE_READ_ONLY_SINCE and not guard,
-        owner=guard.choose_owner(spec, query.text("name")) if guard else None,
-        admission=guard.admission if guard else None,
+        shallow_read_only=version < RECURSIVE_READ_ONLY_SINCE and guard is UNRESTRICTED,
+        owner=guard.choose_owner(spec, query.text("name")) if guard is not UNRESTRICTED else None,
+        admission=UNRESTRICTED if guard is UNRESTRICTED else guard.admission,
     )
     return JsonResponse(replace(response, Warnings=[*response.Warnings, *warnings]), status=201)
 
@@ -140,7 +141,7 @@ async def start_container(ref: str, request: Request, query: Query, env: Contain
         )
     if query.text("checkpoint"):
         raise InvalidArgument("checkpoints are not supported: start the container without one")
-    if guard := get_guard(request):
+    if (guard := get_guard(request)) is not UNRESTRICTED:
         guard.check_start(ref)
     await start(env, ref)
     return EmptyResponse()
@@ -156,7 +157,7 @@ async def stop_container(ref: str, request: Request, query: Form, env: Container
 @router.post("/containers/{ref:path}/restart")
 async def restart_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Restart a container. Returns 404 if it does not exist."""
-    if guard := get_guard(request):
+    if (guard := get_guard(request)) is not UNRESTRICTED:
         guard.check_start(ref)
     await restart(env, ref, timeout_s=_parse_timeout(query), signal=_parse_signal(request, query))
     return EmptyResponse()
@@ -186,7 +187,7 @@ async def unpause_container(ref: str, env: Containers) -> Response:
 @router.post("/containers/{ref:path}/rename")
 async def rename_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Rename a container. Returns 404, or 409 if the name is in use."""
-    if guard := get_guard(request):
+    if (guard := get_guard(request)) is not UNRESTRICTED:
         guard.check_rename(ref, query.text("name"))
     await rename(env, ref, query.text("name"))
     return EmptyResponse()

@@ -9,6 +9,7 @@ from typing import Annotated
 from starlette.requests import Request
 from starlette.responses import Response
 
+from api.access.unrestricted import UNRESTRICTED
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
 from api.http.query import Query
 from api.http.request_body import RequestBody
@@ -84,7 +85,7 @@ async def commit_container(
         config=config,
     )
     ref = query.text("container")
-    if guard := get_guard(request):
+    if (guard := get_guard(request)) is not UNRESTRICTED:
         ref = guard.resolve_commit(ref)
     env = replace(env, images=images)
     return JsonResponse(ExecCreateResponse(Id=await commit(env, ref, spec)), status=201)

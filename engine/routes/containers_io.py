@@ -7,6 +7,7 @@ import re
 from starlette.requests import Request
 from starlette.responses import Response
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from api.http.bodies import EmptyResponse, JsonResponse, StreamResponse
 from api.http.hijack import UpgradeResponse
@@ -122,7 +123,7 @@ async def resize_container(ref: str, query: Form, env: Containers) -> Response:
 @router.get("/containers/{ref:path}/top")
 async def container_top(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """List a container's processes. Returns 409 (not running) or 400 (invalid `ps` arguments)."""
-    if guard := get_guard(request):
+    if (guard := get_guard(request)) is not UNRESTRICTED:
         guard.check_ps_arguments(query.text("ps_args"))
     table = await top(env, ref, query.text("ps_args"))
     return JsonResponse(ContainerTopResponse(Titles=table.titles, Processes=table.rows))

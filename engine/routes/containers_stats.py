@@ -10,6 +10,7 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from api.http.bodies import JsonResponse, StreamResponse, body
 from api.http.query import Query
@@ -50,7 +51,7 @@ async def update_container(
     update_request: Annotated[ContainerUpdateRequest, body(ContainerUpdateRequest, optional=True)],
 ) -> Response:
     """Update resource limits and the restart policy. Returns 400, 404, or 409 (being removed)."""
-    if guard := get_guard(request):
+    if (guard := get_guard(request)) is not UNRESTRICTED:
         guard.check_update(ref, update_request)
     update_request, warnings = without_ignored_fields(update_request, get_api_version(request))
     warnings += await update(env, ref, update_request)

@@ -9,6 +9,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Scope
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import NoSuchExec
 from api.http.bodies import EmptyResponse, JsonResponse, body
 from api.http.hijack import Duplex, UpgradeResponse
@@ -41,7 +42,7 @@ StartBody = Annotated[ExecStartRequest, body(ExecStartRequest, optional=True)]
 async def create_exec(http: Request, ref: str, request: CreateBody, env: Containers) -> Response:
     """Create an exec. Returns 400 (no command) or 409 (container paused or not running)."""
     request, _ = without_newer_fields(request, get_api_version(http), _FIELDS_ADDED_IN)
-    if guard := get_guard(http):
+    if (guard := get_guard(http)) is not UNRESTRICTED:
         guard.check_exec(ref, request)
     return JsonResponse(ExecCreateResponse(Id=await exec_create(env, ref, request)), status=201)
 
@@ -50,7 +51,7 @@ async def create_exec(http: Request, ref: str, request: CreateBody, env: Contain
 async def start_exec(http: Request, exec_id: str, request: StartBody, env: Containers) -> Response:
     """Start an exec, detached or attached to this connection. Returns 409 if already started."""
     request, _ = without_newer_fields(request, get_api_version(http), _FIELDS_ADDED_IN)
-    if guard := get_guard(http):
+    if (guard := get_guard(http)) is not UNRESTRICTED:
         guard.check_exec_start(exec_id)
     known = get_annotations(http.scope)
     if known is not None:

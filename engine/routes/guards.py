@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from starlette.requests import Request
 
-from api.access.unrestricted import UNRESTRICTED
+from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.http.principals import get_rights
 from engine.events.bus import EventCheck
 
@@ -18,28 +18,28 @@ if TYPE_CHECKING:
     from engine.access.volumes import VolumeGuard
 
 
-def get_guard(request: Request) -> ContainerGuard | None:
+def get_guard(request: Request) -> ContainerGuard | Unrestricted:
     """Return the checks of containers and execs."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
-        return None
+        return UNRESTRICTED
     from engine.access.containers import ContainerGuard
 
     return ContainerGuard(request.app.state.containers_env, rights)
 
 
-def get_volume_guard(request: Request) -> VolumeGuard | None:
+def get_volume_guard(request: Request) -> VolumeGuard | Unrestricted:
     """Return the checks of volumes."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
-        return None
+        return UNRESTRICTED
     from engine.access.volumes import VolumeGuard
 
     return VolumeGuard(request.app.state.volumes_env, rights)
 
 
-def get_event_check(request: Request) -> EventCheck | None:
+def get_event_check(request: Request) -> EventCheck | Unrestricted:
     """Return the check of the events that the user may see."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
-        return None
+        return UNRESTRICTED
     from engine.access.system import present_event
 
     return partial(present_event, rights)

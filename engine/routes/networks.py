@@ -6,6 +6,7 @@ from typing import Annotated
 
 from starlette.requests import Request
 
+from api.access.unrestricted import UNRESTRICTED
 from api.http.bodies import EmptyResponse, body
 from api.http.routing import Router
 from api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
@@ -25,7 +26,7 @@ async def connect_network(
     request: Annotated[NetworkConnectRequest, body(NetworkConnectRequest)],
 ) -> EmptyResponse:
     """Connect a container."""
-    if guard := get_guard(http):
+    if (guard := get_guard(http)) is not UNRESTRICTED:
         ref, request = await guard.resolve_connect(ref, request)
     await connect(env, ref, request)
     return EmptyResponse(200)
@@ -39,7 +40,7 @@ async def disconnect_network(
     request: Annotated[NetworkDisconnectRequest, body(NetworkDisconnectRequest)],
 ) -> EmptyResponse:
     """Disconnect a container."""
-    if guard := get_guard(http):
+    if (guard := get_guard(http)) is not UNRESTRICTED:
         request = guard.resolve_disconnect(request)
     await disconnect(env, ref, request)
     return EmptyResponse(200)

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import NotFound, Unavailable
 from api.filters import to_prune_filters
 from api.http.bodies import EmptyResponse, JsonResponse, body, read_body
@@ -60,7 +61,7 @@ async def _require_cluster(request: Request) -> ClusterVolumes:
 async def get_volumes(request: Request, env: Volumes, query: Query) -> JsonResponse:
     """List volumes."""
     response = await list_volumes(env, query.filters())
-    if guard := get_volume_guard(request):
+    if (guard := get_volume_guard(request)) is not UNRESTRICTED:
         response = replace(response, Volumes=guard.select(response.Volumes, "list"), Warnings=None)
     elif cluster := await _find_cluster(request):
         response = await cluster.extend_list(response, query.filters())
@@ -86,10 +87,12 @@ async def create_volume(
         driver=request.Driver,
         options=request.DriverOpts,
         labels=request.Labels,
-        owner=guard.choose_owner(request) if guard else "",
+        owner=guard.choose_owner(request) if guard is not UNRESTRICTED else "",
     )
     volume = to_api(env, record)  # it may have existed before, and belong to another scope
-    return JsonResponse(guard.present(volume, "create") if guard else volume, status=201)
+    return JsonResponse(
+        guard.present(volume, "create") if guard is not UNRESTRICTED else volume, status=201
+    )
 
 
 @router.post("/volumes/prune")
@@ -109,7 +112,7 @@ async def get_volume(request: Request, name: str, env: Volumes) -> JsonResponse:
         if (cluster := await _find_cluster(request)) and (found := await cluster.find(name)):
             return JsonResponse(found)
         raise
-    return JsonResponse(guard.present(volume, "inspect") if guard else volume)
+    return JsonResponse(guard.present(volume, "inspect") if guard is not UNRESTRICTED else volume)
 
 
 @router.put("/volumes/{name:path}")

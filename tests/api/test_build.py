@@ -21,6 +21,7 @@ import pytest
 from msgspec.structs import replace
 
 from api.access.control import ALLOW_ALL
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument, NotFound
 from api.http.app import Api
 from engine.builder.buildkit.lazy_server import TraceEncoder
@@ -174,7 +175,7 @@ async def client(
     app = Api(ALLOW_ALL)
     app.state.build_server = FakeSessions(tmp_path)
     app.state.build_env = SimpleNamespace(
-        access=None,
+        access=UNRESTRICTED,
         uploads=FakeUploads(tmp_path),
         active_builds=ActiveBuilds(),
         clock=FakeClock(),

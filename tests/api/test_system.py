@@ -11,6 +11,7 @@ import msgspec
 import pytest
 
 from api.access.control import ALLOW_ALL
+from api.access.unrestricted import UNRESTRICTED
 from api.http.app import Api
 from engine.events.bus import EventBus
 from engine.routes import system
@@ -52,7 +53,7 @@ def parse_events(body: bytes) -> list[dict[str, Any]]:
 
 def last_event_time(env: SystemEnv) -> str:
     """Return the time of the last event, formatted for a query."""
-    seconds, nanos = divmod(env.events.history(None, None)[-1].timeNano, 10**9)
+    seconds, nanos = divmod(env.events.history(None, None, UNRESTRICTED)[-1].timeNano, 10**9)
     return f"{seconds}.{nanos:09d}"
 
 
@@ -164,7 +165,7 @@ async def test_event_media_type_follows_accept_header(
 async def test_past_events_between_since_and_until(client: Client, env: SystemEnv) -> None:
     for action in ("create", "start", "die"):
         env.events.publish("container", action, "abc", {})
-    start, die = (event.timeNano for event in env.events.history(None, None)[1:])
+    start, die = (event.timeNano for event in env.events.history(None, None, UNRESTRICTED)[1:])
 
     span = f"since={start // 10**9}.{start % 10**9:09d}&until={die // 10**9}.{die % 10**9:09d}"
     reply = await client.request("GET", f"/events?{span}")

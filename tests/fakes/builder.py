@@ -12,6 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import NotFound, Unsupported
 from engine.builder.buildkit import control_service, server, solver, worker
 from engine.builder.buildkit.lazy_server import LazyBuildServer
@@ -99,7 +100,7 @@ class FakeBuilder:
         env = SimpleNamespace(
             version="0.0",
             namespace="",
-            access=None,
+            access=UNRESTRICTED,
             images=SimpleNamespace(platform=MACHINE),
             cache_dirs=self.cache_dirs,
             uploads=NoUploads(),

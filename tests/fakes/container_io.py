@@ -16,6 +16,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
 from engine.core.containers.container_state import LifecycleState, Status
 from engine.core.runtime.kernel_features import KernelFeatures
+from engine.networks.drivers import Drivers
 from engine.ports.logs import LogFiles
 from engine.ports.runtime import MonitoredProcess
 from engine.settings import LiveSettings, Settings
@@ -108,6 +109,7 @@ class ContainerHarness:
                 rootfs=EmptyRootfs(),
                 bundles=ExecDirectories(),
                 kernel=SimpleNamespace(features=lambda: FEATURES),
+                networks=SimpleNamespace(drivers=Drivers()),
                 selinux=None,
             ),
         )

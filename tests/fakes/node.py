@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn, cast
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Internal
 from api.types.containers import ContainerConfig
 from engine.containers.env import ContainersEnv
@@ -593,6 +594,7 @@ class Daemon:
             transfers=unused,
             uploads=unused,
             platform=OciPlatform(os="linux", architecture="amd64"),
+            access=UNRESTRICTED,
         )
         volumes = VolumesEnv(
             VolumeStore(machine.records), machine.disk, self.events, machine.clock, machine.pins
@@ -640,7 +642,9 @@ class Daemon:
     def actions(self) -> list[str]:
         """Return the container events so far, without the names of signals."""
         return [
-            event.Action for event in self.events.history(None, None) if event.Type == "container"
+            event.Action
+            for event in self.events.history(None, None, UNRESTRICTED)
+            if event.Type == "container"
         ]
 
 

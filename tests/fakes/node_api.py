@@ -15,6 +15,7 @@ from agent.routes import networks as node_networks
 from agent.swarm.networks import NodeNetworksEnv
 from api.access.control import AccessControl
 from api.access.principal import Principal, PrincipalKind
+from api.access.unrestricted import UNRESTRICTED
 from api.http.app import Api
 from api.http.enforcer import PolicyEnforcer
 from api.types.access import AccessPolicy, AccessScope, Entitlement, Grant, Quota
@@ -103,6 +104,7 @@ class NodeApi:
             cast("Any", None),
             cast("Any", None),
             partial(asyncio.sleep, 0, []),
+            guard=UNRESTRICTED,
         )
 
     @classmethod

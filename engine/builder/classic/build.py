@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from enum import Enum
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument, SkepError
 from engine.builder.build import build, release_result
 from engine.builder.classic.clients import BuildSessions, UploadWithSession
@@ -66,7 +67,7 @@ async def build_classic(
 
     Errors:  InvalidArgument (a malformed tar, no Dockerfile), and those of `build` and `export`.
     """
-    if env.access is not None:
+    if env.access is not UNRESTRICTED:
         env.access.check_options(spec.request.options)
     check_exports(env, spec.exports)
     with env.active_builds.register(spec.build_id):

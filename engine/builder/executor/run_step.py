@@ -10,6 +10,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Expired
 from engine.builder.cache.record import LayerChain
 from engine.builder.dockerfile.errors import StepFailed
@@ -61,7 +62,7 @@ async def run_command(
     container = create_container_record(
         containers, snapshot_id, command, executor.host_config, executor.options
     )
-    if executor.env.access is not None:
+    if executor.env.access is not UNRESTRICTED:
         container = executor.env.access.confine(container)
     async with AsyncExitStack() as cleanup:
         run_mounts = await prepare_mounts(

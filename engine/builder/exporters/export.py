@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
+from api.access.unrestricted import UNRESTRICTED
 from api.references import Reference
 from engine.builder.attestations.attest import needs_attestations
 from engine.builder.attestations.attest_image import Attester
@@ -80,7 +81,7 @@ async def export(
 
 def check_exports(env: BuildEnv, exports: Sequence[Export]) -> None:
     """Refuse the names and pushes that the user has no right to. Errors: PermissionDenied."""
-    if env.access is None:
+    if env.access is UNRESTRICTED:
         return
     for exporter in exports:
         if exporter.kind in _STORE_EXPORTERS:  # the others send their result to the client

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from msgspec import structs
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument, NoSuchImage, SkepError, Unsupported
 from api.references import parse_normalized
 from engine.builder.cache.core.manifest import (
@@ -73,7 +74,7 @@ class ImportedCache:
         parent_chain_ids = self._get_chain_ids(parents)
         if imported is None or list(parents) != imported.step.parents or parent_chain_ids is None:
             return None
-        if self._env.access is not None:
+        if self._env.access is not UNRESTRICTED:
             # A scope's record must not name the layers of others, which it could then read.
             layer_id = imported.step.id
             if not is_canonical(layer_id) or self._is_foreign_layer(layer_id):

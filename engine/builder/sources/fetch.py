@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from api.ids import new_id
 from api.url_credentials import redact_credentials
@@ -91,7 +92,7 @@ class SourceFetcher:
     async def _fetch_once(
         self, key: FetchedSource | str, fetch: Callable[[], Awaitable[SourceLease]], url: str
     ) -> FileTree:
-        if url and self._env.access is not None:
+        if url and self._env.access is not UNRESTRICTED:
             self._env.access.check_remote_source()
         async with self._locks.setdefault(key, asyncio.Lock()):
             if key not in self._leases:

@@ -64,7 +64,7 @@ def restrict_to_container(env: ImagesEnv, rights: Rights, stack: str) -> ImagesE
     images = restrict_images(env, rights, "create")
     if images.store is env.store:
         return images
-    assert images.access is not None
+    assert images.access is not UNRESTRICTED
     scope = rights.get_scope(stack)
     scope_names = frozenset([scope.Name] if scope else [])
     return _apply(env, replace(images.access, scope_names=scope_names))

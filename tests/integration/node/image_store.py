@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from api.access.unrestricted import UNRESTRICTED
 from engine.adapters.images.blobs import FileBlobStore
 from engine.adapters.images.overlayfs import OverlaySnapshotter
 from engine.events.bus import EventBus
@@ -50,6 +51,7 @@ class ImageStoreHarness:
             transfers=Transfers(settings),
             uploads=Transfers(settings, get_upload_limit),
             platform=OciPlatform(os="linux", architecture="amd64"),
+            access=UNRESTRICTED,
         )
 
     async def load(self, archive: bytes, step: int = 65536) -> list[dict[str, Any]]:
@@ -59,7 +61,7 @@ class ImageStoreHarness:
 
     def actions(self) -> list[str]:
         """Return the events so far."""
-        return [message.Action for message in self.events.history(None, None)]
+        return [message.Action for message in self.events.history(None, None, UNRESTRICTED)]
 
     def on_disk(self) -> dict[str, list[str]]:
         """List the blobs, layers and temporary files on disk."""

@@ -17,6 +17,7 @@ import msgspec
 import pytest
 import pytest_asyncio
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Internal, NotFound, SkepError
 from api.types.registry import AuthConfig
 from engine.adapters.images.blobs import FileBlobStore
@@ -76,6 +77,7 @@ async def env(tmp_path: Path) -> AsyncIterator[ImagesEnv]:
         transfers=Transfers(settings),
         uploads=Transfers(settings, get_upload_limit),
         platform=AMD64,
+        access=UNRESTRICTED,
     )
     yield env
     await env.transfers.close()

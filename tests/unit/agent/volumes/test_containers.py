@@ -6,6 +6,7 @@ import pytest
 
 from agent.core.task_to_container import LABEL_PREFIX
 from agent.volumes import containers
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Conflict
 from api.types.containers import ContainerCreateRequest, HostConfig
 from engine.containers.create import create
@@ -32,7 +33,7 @@ async def daemon(task_ids):
             Labels={f"{LABEL_PREFIX}task.id": name},
             HostConfig=HostConfig(Binds=[f"/published/publication:/data:{mode}"]),
         )
-        await create(daemon.env, request, name)
+        await create(daemon.env, request, name, admission=UNRESTRICTED)
         await start(daemon.env, name)
     yield daemon
     await daemon.kill()

@@ -2,6 +2,7 @@
 
 from msgspec.structs import replace
 
+from api.access.unrestricted import UNRESTRICTED
 from api.references import parse_normalized
 from api.types.assignments import Confinement
 from api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
@@ -38,7 +39,8 @@ async def create_task(
 async def add_image(api, names=("odd:latest",), owner="", **config):
     """Store an image: in the scope of a stack, or shared. Return its id."""
     admission = create_admission(api.env, owner, Confinement.NONE)
-    store = admission.select_images(owner).store if admission else api.daemon.images
+    is_shared = admission is UNRESTRICTED
+    store = api.daemon.images if is_shared else admission.select_images(owner).store
     image = replace(IMAGE, id="sha256:" + "b" * 64, config=ContainerConfig(Cmd=["sh"], **config))
     references = [str(parse_normalized(name)) for name in names]
     await store.put(image, [LayerRecord(LAYER, LAYER, 1000)], references)

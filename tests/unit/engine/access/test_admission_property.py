@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 
 from api.access.fields import mounts, networks
 from api.access.fields.rules import HARMLESS
+from api.access.unrestricted import UNRESTRICTED
 from api.types.containers import ContainerCreateRequest, HostConfig
 from engine.access import admission, holdings
 from engine.access.core import fields
@@ -160,7 +161,7 @@ class World:
         await api.run("erin", "web_agent", HostConfig={**shareable, "Binds": [f"{SOCKET}:/s"]})
         self.app_id = await api.run("alice", "web_app", HostConfig=shareable)
         request, secrets = ContainerCreateRequest(Image="busybox"), {"/k": HiddenFile("/run/key")}
-        await create(api.env, request, "web_task", secrets, owner="web")
+        await create(api.env, request, "web_task", secrets, owner="web", admission=UNRESTRICTED)
         self.plain = api.daemon.bundles.specs[self.app_id]
         self.old_volumes = {volume.name for volume in api.env.volumes.store.all()}
         self.old_networks = {network.name for network in api.env.networks.store.all()}

@@ -8,6 +8,7 @@ import pytest
 
 import engine
 from api.access.rights import MissingEntitlement, MissingRight
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import PermissionDenied
 from api.filters import Filters
 from api.types.containers import ContainerCreateRequest
@@ -65,7 +66,7 @@ async def test_objects_without_an_owner_or_admission_cannot_be_created(env):
     request = ContainerCreateRequest(Image="busybox")
 
     with pytest.raises(PermissionDenied, match="has not passed admission"):
-        await create_container(containers, request, "new", owner="web")
+        await create_container(containers, request, "new", owner="web", admission=UNRESTRICTED)
     with pytest.raises(MissingRight, match="create volume"):
         await create_volume(restrict_volumes(env.volumes, ALICE, "create"), "new")
     with pytest.raises(MissingRight, match="create network"):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from api.access.unrestricted import UNRESTRICTED
 from api.types.containers import ContainerCreateRequest, HostConfig
 from engine.containers.create import create
 from engine.containers.start import start
@@ -13,7 +14,7 @@ VOLUMES = HostConfig(Binds=["named:/n", "/anonymous"])
 async def create_container(daemon: Daemon, host: HostConfig | None = None, name: str = "c1") -> str:
     """Create a container of the only image."""
     request = ContainerCreateRequest(Image="busybox", HostConfig=host)
-    return (await create(daemon.env, request, name)).Id
+    return (await create(daemon.env, request, name, admission=UNRESTRICTED)).Id
 
 
 async def run_container(daemon: Daemon, host: HostConfig | None = None, name: str = "c1") -> str:

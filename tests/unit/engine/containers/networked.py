@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from api.access.unrestricted import UNRESTRICTED
 from api.types.containers import ContainerCreateRequest
 from api.types.networks import NetworkConnectRequest, NetworkCreateRequest
 from engine.containers.connect import connect
@@ -29,7 +30,7 @@ async def run_on_networks(machine: Machine, *networks: str) -> tuple[Daemon, str
     for name in ("one", "two"):
         await create_network(daemon.env.networks, NetworkCreateRequest(Name=name))
     request = ContainerCreateRequest(Image="busybox")
-    container_id = (await create(daemon.env, request, "box")).Id
+    container_id = (await create(daemon.env, request, "box", admission=UNRESTRICTED)).Id
     await start(daemon.env, container_id)
     await settled()
     for name in networks:

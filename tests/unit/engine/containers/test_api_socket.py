@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from api.types.containers import ContainerCreateRequest, HostConfig, Mount
 from engine.containers.create import create
@@ -28,7 +29,7 @@ async def daemon() -> AsyncIterator[Daemon]:
 async def _create(daemon: Daemon, host: HostConfig, *, is_task: bool) -> tuple[str, list[str]]:
     """Return the source of the container's only mount, and the warnings."""
     request = ContainerCreateRequest(Image="busybox", Cmd=["true"], HostConfig=host)
-    response = await create(daemon.env, request, is_task=is_task)
+    response = await create(daemon.env, request, is_task=is_task, admission=UNRESTRICTED)
     [mount] = daemon.store.resolve(response.Id).mounts
     return mount.source, response.Warnings
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Internal, InvalidArgument, NoSuchImage, SkepError
 from api.types.containers import ContainerCreateRequest, HostConfig, Mount
 from api.types.networks import NetworkCreateRequest, PortBinding
@@ -75,7 +76,7 @@ async def test_invalid_create_request_leaves_nothing(
     before = set(daemon.machine.records.documents)
 
     with pytest.raises(error):
-        await create(daemon.env, request_, "c1")
+        await create(daemon.env, request_, "c1", admission=UNRESTRICTED)
 
     assert before == set(daemon.machine.records.documents)
     assert daemon.machine.held == set()
@@ -93,7 +94,10 @@ async def test_unpublishable_ports_cause_a_warning(
     host = HostConfig(NetworkMode=network, PortBindings={"80/tcp": [PortBinding("", "8080")]})
 
     response = await create(
-        daemon.env, ContainerCreateRequest(Image="busybox", HostConfig=host), "c1"
+        daemon.env,
+        ContainerCreateRequest(Image="busybox", HostConfig=host),
+        "c1",
+        admission=UNRESTRICTED,
     )
 
     assert is_warned == any("ports are discarded" in warning for warning in response.Warnings)

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import SkepError
 from api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
 from api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkCreateRequest
@@ -144,7 +145,12 @@ async def observe(mode: str, request: Mapping[str, Any]) -> tuple[str, str]:
     """Run a container on a new daemon; return its effects, without random ids, and the warnings."""
     daemon = await boot_with_network(mode)
     try:
-        response = await create(daemon.env, msgspec.convert(request, ContainerCreateRequest), "box")
+        response = await create(
+            daemon.env,
+            msgspec.convert(request, ContainerCreateRequest),
+            "box",
+            admission=UNRESTRICTED,
+        )
         await start(daemon.env, response.Id)
         await settled()
     finally:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from api.types.containers import ContainerCreateRequest, HostConfig
 from api.types.networks import PortBinding
@@ -17,7 +18,7 @@ async def _resolvers(machine: Machine, network: str) -> str:
     daemon = Daemon(machine)
     await daemon.boot()
     request = ContainerCreateRequest(Image="busybox", HostConfig=HostConfig(NetworkMode=network))
-    await start(daemon.env, (await create(daemon.env, request)).Id)
+    await start(daemon.env, (await create(daemon.env, request, admission=UNRESTRICTED)).Id)
     return machine.texts["resolv.conf"]
 
 
@@ -53,7 +54,7 @@ async def test_hosts_file_has_full_and_short_name(
 ) -> None:
     request = ContainerCreateRequest(Image="busybox", Hostname=hostname, Domainname=domain)
 
-    await start(daemon.env, (await create(daemon.env, request)).Id)
+    await start(daemon.env, (await create(daemon.env, request, admission=UNRESTRICTED)).Id)
 
     assert daemon.machine.texts["hosts"].splitlines()[-1].partition("\t")[2] == names
 
@@ -71,4 +72,8 @@ async def test_address_with_injected_text_is_refused(
     daemon: Daemon, host_config: HostConfig
 ) -> None:
     with pytest.raises(InvalidArgument, match="invalid IP address"):
-        await create(daemon.env, ContainerCreateRequest(Image="busybox", HostConfig=host_config))
+        await create(
+            daemon.env,
+            ContainerCreateRequest(Image="busybox", HostConfig=host_config),
+            admission=UNRESTRICTED,
+        )

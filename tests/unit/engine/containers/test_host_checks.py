@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from api.types.containers import ContainerCreateRequest, HostConfig
 from engine.containers.create import create
@@ -17,7 +18,15 @@ async def test_inactive_slice_is_refused_as_cgroup_parent() -> None:
 
     for name in ("apps-limited.slice", "/any/path"):
         host = HostConfig(CgroupParent=name)
-        await create(daemon.env, ContainerCreateRequest(Image="busybox", HostConfig=host))
+        await create(
+            daemon.env,
+            ContainerCreateRequest(Image="busybox", HostConfig=host),
+            admission=UNRESTRICTED,
+        )
     host = HostConfig(CgroupParent="apps-gone.slice")
     with pytest.raises(InvalidArgument, match=r"apps-gone\.slice is not active"):
-        await create(daemon.env, ContainerCreateRequest(Image="busybox", HostConfig=host))
+        await create(
+            daemon.env,
+            ContainerCreateRequest(Image="busybox", HostConfig=host),
+            admission=UNRESTRICTED,
+        )

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
+from api.access.unrestricted import UNRESTRICTED
 from engine.events.bus import EventBus
 from tests.fakes.clock import FakeClock
 
 
 def actions(bus: EventBus) -> list[str]:
     """Return the actions kept in the history."""
-    return [message.Action for message in bus.history(None, None)]
+    return [message.Action for message in bus.history(None, None, UNRESTRICTED)]
 
 
 async def test_subscriber_receives_only_later_events() -> None:
     bus = EventBus(FakeClock())
     bus.publish("container", "create", "a", {})
-    subscription = bus.subscribe()
+    subscription = bus.subscribe(UNRESTRICTED)
 
     bus.publish("container", "start", "a", {"name": "web"})
     bus.publish("container", "die", "a", {})
@@ -32,7 +33,7 @@ def test_timestamps_increase_even_if_the_clock_does_not() -> None:
     clock.advance(-5)
     bus.publish("container", "die", "a", {})
 
-    times = [message.timeNano for message in bus.history(None, None)]
+    times = [message.timeNano for message in bus.history(None, None, UNRESTRICTED)]
     assert sorted(set(times)) == times
 
 
@@ -48,7 +49,7 @@ def test_history_keeps_the_newest() -> None:
 async def test_slow_subscriber_is_dropped_without_affecting_others() -> None:
     """Otherwise a client that never reads would exhaust the daemon's memory."""
     bus = EventBus(FakeClock(), backlog=10)
-    stuck, reader = bus.subscribe(), bus.subscribe()
+    stuck, reader = bus.subscribe(UNRESTRICTED), bus.subscribe(UNRESTRICTED)
 
     for turn in range(11):
         bus.publish("container", f"act{turn}", "a", {})
@@ -68,12 +69,12 @@ def test_event_copies_its_attributes() -> None:
     bus.publish("container", "start", "a", attributes)
     attributes["name"] = "changed"
 
-    assert "web" == bus.history(None, None)[0].Actor.Attributes["name"]
+    assert "web" == bus.history(None, None, UNRESTRICTED)[0].Actor.Attributes["name"]
 
 
 def test_closed_subscription_is_removed() -> None:
     bus = EventBus(FakeClock())
-    subscription = bus.subscribe()
+    subscription = bus.subscribe(UNRESTRICTED)
 
     subscription.close()
     subscription.close()

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from engine.events.bus import EventBus
 from engine.events.stream import EventQuery, EventStream
@@ -40,7 +41,9 @@ async def test_since_and_until_return_history_and_end_the_stream() -> None:
     first_ns = clock.now_ns()
     bus = bus_with_history(clock)
 
-    query = EventQuery(since_ns=first_ns + 10**9, until_ns=first_ns + 2 * 10**9, filters={})
+    query = EventQuery(
+        since_ns=first_ns + 10**9, until_ns=first_ns + 2 * 10**9, filters={}, check=UNRESTRICTED
+    )
 
     assert ["start", "die"] == await read_actions(EventStream(bus, clock, query))
     assert 0 == bus.listener_count
@@ -51,7 +54,7 @@ async def test_until_alone_returns_the_history_up_to_it() -> None:
     first_ns = clock.now_ns()
     bus = bus_with_history(clock)
 
-    query = EventQuery(until_ns=first_ns + 10**9, filters={})
+    query = EventQuery(until_ns=first_ns + 10**9, filters={}, check=UNRESTRICTED)
 
     assert await read_actions(EventStream(bus, clock, query)) == ["create", "start"]
 
@@ -59,7 +62,7 @@ async def test_until_alone_returns_the_history_up_to_it() -> None:
 async def test_without_bounds_there_is_no_history() -> None:
     clock = FakeClock()
     bus = bus_with_history(clock)
-    chunks = EventStream(bus, clock, EventQuery(filters={}))
+    chunks = EventStream(bus, clock, EventQuery(filters={}, check=UNRESTRICTED))
 
     bus.publish("container", "rename", "a", {})
 
@@ -70,7 +73,7 @@ async def test_live_events_follow_history_without_gap_or_repetition() -> None:
     clock = FakeClock()
     first_ns = clock.now_ns()
     bus = bus_with_history(clock)
-    chunks = EventStream(bus, clock, EventQuery(since_ns=first_ns, filters={}))
+    chunks = EventStream(bus, clock, EventQuery(since_ns=first_ns, filters={}, check=UNRESTRICTED))
 
     history = lines(await anext(chunks))
     bus.publish("container", "destroy", "a", {})
@@ -83,7 +86,7 @@ async def test_live_events_follow_history_without_gap_or_repetition() -> None:
 async def test_stream_ends_at_until() -> None:
     clock = FakeClock()
     bus = EventBus(clock)
-    query = EventQuery(until_ns=clock.now_ns() + 20_000_000, filters={})
+    query = EventQuery(until_ns=clock.now_ns() + 20_000_000, filters={}, check=UNRESTRICTED)
 
     async with asyncio.timeout(5):
         assert [] == await read_actions(EventStream(bus, clock, query))
@@ -92,7 +95,7 @@ async def test_stream_ends_at_until() -> None:
 async def test_client_disconnect_unsubscribes() -> None:
     clock = FakeClock()
     bus = EventBus(clock)
-    chunks = EventStream(bus, clock, EventQuery(filters={}))
+    chunks = EventStream(bus, clock, EventQuery(filters={}, check=UNRESTRICTED))
     waiting = asyncio.ensure_future(anext(chunks))
     await asyncio.sleep(0)
 
@@ -107,7 +110,7 @@ async def test_stream_subscribes_before_the_first_read() -> None:
     """A client acts as soon as it sees the response headers, and must see the resulting events."""
     clock = FakeClock()
     bus = EventBus(clock)
-    chunks = EventStream(bus, clock, EventQuery(filters={}))
+    chunks = EventStream(bus, clock, EventQuery(filters={}, check=UNRESTRICTED))
 
     bus.publish("container", "start", "a", {})
 
@@ -116,7 +119,7 @@ async def test_stream_subscribes_before_the_first_read() -> None:
 
 def test_since_after_until_is_refused() -> None:
     clock = FakeClock()
-    query = EventQuery(since_ns=5 * 10**9, until_ns=4 * 10**9, filters={})
+    query = EventQuery(since_ns=5 * 10**9, until_ns=4 * 10**9, filters={}, check=UNRESTRICTED)
 
     with pytest.raises(InvalidArgument, match=r"`since` time \(5\) cannot be after `until`"):
         EventStream(EventBus(clock), clock, query)
@@ -130,7 +133,9 @@ async def test_old_versions_see_status_id_and_from(legacy: bool) -> None:
     bus.publish("container", "start", "abc", {"image": "busybox"})
     bus.publish("volume", "create", "data", {"driver": "local"})
     clock.advance(1)
-    query = EventQuery(since_ns=first_ns, until_ns=clock.now_ns(), filters={}, legacy=legacy)
+    query = EventQuery(
+        since_ns=first_ns, until_ns=clock.now_ns(), filters={}, legacy=legacy, check=UNRESTRICTED
+    )
 
     container, volume = lines(await anext(EventStream(bus, clock, query)))
 
@@ -142,7 +147,7 @@ async def test_old_versions_see_status_id_and_from(legacy: bool) -> None:
 async def test_dropped_subscriber_ends_its_stream() -> None:
     clock = FakeClock()
     bus = EventBus(clock, backlog=2)
-    chunks = EventStream(bus, clock, EventQuery(filters={}))
+    chunks = EventStream(bus, clock, EventQuery(filters={}, check=UNRESTRICTED))
     first = asyncio.ensure_future(anext(chunks))
     await asyncio.sleep(0)
     for turn in range(4):

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 import pytest
 from msgspec.structs import replace
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import Internal
 from api.types.containers import ContainerCreateRequest, HostConfig
 from api.types.networks import EndpointSettings
@@ -136,7 +137,7 @@ async def test_start_cancelled_during_attach_leaves_nothing(
     create_request = ContainerCreateRequest(
         Image="busybox", HostConfig=HostConfig(NetworkMode="shop_net")
     )
-    container_id = (await create(daemon.env, create_request, "box")).Id
+    container_id = (await create(daemon.env, create_request, "box", admission=UNRESTRICTED)).Id
     before = set(daemon.machine.held)
     starting = asyncio.ensure_future(start(daemon.env, container_id))
     await cluster.attach_requested.wait()

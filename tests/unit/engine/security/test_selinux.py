@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from api.access.unrestricted import UNRESTRICTED
 from api.errors import InvalidArgument
 from api.types.containers import ContainerCreateRequest, HostConfig
 from engine.containers.create import create
@@ -25,7 +26,7 @@ async def api(tmp_path):
 async def test_concurrent_creates_get_different_levels(api):
     request = ContainerCreateRequest(Image="busybox")
 
-    await asyncio.gather(*(create(api.env, request) for _ in range(5)))
+    await asyncio.gather(*(create(api.env, request, admission=UNRESTRICTED) for _ in range(5)))
 
     assert len({record.process_label for record in api.env.store.all()}) == 5
 
@@ -35,7 +36,11 @@ async def test_link_to_a_system_directory_is_refused(api, tmp_path):
     host_config = HostConfig(Binds=[f"{tmp_path}/link:/data:Z"])
 
     with pytest.raises(InvalidArgument, match="is not allowed"):
-        await create(api.env, ContainerCreateRequest(Image="busybox", HostConfig=host_config))
+        await create(
+            api.env,
+            ContainerCreateRequest(Image="busybox", HostConfig=host_config),
+            admission=UNRESTRICTED,
+        )
     assert api.env.store.all() == []
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from api.access.unrestricted import UNRESTRICTED
 from engine.settings import AddressPool, Settings
 from engine.system.info import info
 from tests.fakes.host import FakeHost, host_info_without
@@ -15,7 +16,7 @@ from tests.unit.engine.system.environments import environment
 
 async def test_counts_are_current() -> None:
     env = environment()
-    listener = env.events.subscribe()
+    listener = env.events.subscribe(UNRESTRICTED)
 
     response = await info(env)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from api.access.unrestricted import UNRESTRICTED
 from engine.events.bus import EventBus
 from engine.volumes.env import VolumesEnv
 from engine.volumes.store import VolumeStore
@@ -27,7 +28,10 @@ class VolumesHarness:
 
     def published(self) -> list[tuple[str, str]]:
         """Return the events so far as (action, actor)."""
-        return [(event.Action, event.Actor.ID) for event in self.events.history(None, None)]
+        return [
+            (event.Action, event.Actor.ID)
+            for event in self.events.history(None, None, UNRESTRICTED)
+        ]
 
     def restarted(self) -> VolumesHarness:
         """Return a harness on the same records and disk, as after a daemon crash."""

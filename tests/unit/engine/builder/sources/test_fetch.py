@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from api.access.unrestricted import UNRESTRICTED
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.mounts import FilePermissions
 from engine.builder.plan.git_url import GitUrl
@@ -37,7 +38,11 @@ class FetchHarness:
         self.journal = ProgressJournal()
         self.pins = FakePinnedPaths()
         env: Any = SimpleNamespace(
-            sources=self.provider, mounts=self, clock=FakeClock(), pins=self.pins, access=None
+            sources=self.provider,
+            mounts=self,
+            clock=FakeClock(),
+            pins=self.pins,
+            access=UNRESTRICTED,
         )
         self.sources = SourceFetcher(env, self.client, self.journal)
 
