@@ -44,6 +44,10 @@ class BehaviorChange(Struct, frozen=True):
     needs_swarm: bool = True
     level: CompatibilityLevel = CompatibilityLevel.V0_3
 
+    def describe(self) -> str:
+        """Return both behaviours as one line, since the new one may refer to the old."""
+        return f"{self.subject}. Old: {self.before}. New: {self.after}."
+
     def is_newer_than(self, level: CompatibilityLevel) -> bool:
         """Return whether the change came after the release of a level."""
         levels = [*CompatibilityLevel]

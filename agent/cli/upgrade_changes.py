@@ -130,4 +130,4 @@ def _describe(change: BehaviorChange, services: Sequence[Service]) -> UpgradeFin
     )
     others = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
     suffix = f" Affected: {', '.join(names[:_MAX_NAMES])}{others}." if names else ""
-    return UpgradeFinding(f"- {change.subject} {change.after}.{suffix}")
+    return UpgradeFinding(f"- {change.describe()}{suffix}")

@@ -23,7 +23,7 @@ def _show_level(args: argparse.Namespace) -> int:
     lines = [f"The compatibility level is {level}."]
     if withheld := [change for change in CHANGES if change.is_withheld_at(level)]:
         lines.append(f"After `skep compatibility set {NEWEST_LEVEL}`:")
-        lines += (f"- {change.subject} {change.after}" for change in withheld)
+        lines += (f"- {change.describe()}" for change in withheld)
     print_object(args, Compatibility(level), [level.value] if args.quiet else lines)
     return ExitCode.OK
 

@@ -50,7 +50,8 @@ def test_every_change_is_named_as_waiting_or_as_applied() -> None:
     waiting, _, applied = report(level=OLD, services=[]).partition("apply with the upgrade")
 
     for change in CHANGES:
-        assert f"{change.subject} {change.after}" in (waiting if change.is_kept else applied)
+        line = f"- {change.subject}. Old: {change.before}. New: {change.after}."
+        assert line in (waiting if change.is_kept else applied)
 
 
 def test_release_without_levels_keeps_nothing() -> None:
