@@ -119,6 +119,7 @@ async def run_process(
 
         async def serve_api(app: ASGIApp) -> None:
             api.app = app
+            unlocker.serving.set()
             if not is_locked:
                 await open_listeners(manager.node_id)
             else:

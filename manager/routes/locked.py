@@ -11,7 +11,7 @@ from api.access.control import AccessControl
 from api.http.app import Api
 from api.http.bodies import EmptyResponse, JsonResponse
 from api.http.fastapi_app import FastApiApp
-from api.swarm_errors import SwarmLocked
+from api.swarm_errors import ManagerNotReady, SwarmLocked
 from api.types.swarm import SwarmUnlockRequest
 from manager.routes.arguments import body
 
@@ -20,7 +20,9 @@ Unlock = Callable[[str], Awaitable[None]]
 _METHODS = ["GET", "HEAD", "POST", "PUT", "DELETE"]
 
 
-def create_locked_api(unlock: Unlock, access: AccessControl) -> Api:
+def create_locked_api(
+    unlock: Unlock, is_unlocked: Callable[[], bool], access: AccessControl
+) -> Api:
     """Return an application that accepts the unlock key and refuses everything else."""
     router = APIRouter()
 
@@ -37,7 +39,7 @@ def create_locked_api(unlock: Unlock, access: AccessControl) -> Api:
 
     @router.api_route("/{rest:path}", methods=_METHODS)
     async def refuse(rest: str, request: Request) -> JsonResponse:
-        raise SwarmLocked
+        raise ManagerNotReady if is_unlocked() else SwarmLocked
 
     app = FastApiApp(access)
     app.include_router(router)

@@ -35,17 +35,22 @@ _KEY_FETCH_TIMEOUT_S = 30.0
 # How long a response with the key may take to reach the client.
 _DELIVERY_DELAY_S = 0.2
 _ADOPTION_TIMEOUT_S = 10.0
+_SERVING_TIMEOUT_S = 30.0
 _RETRY_INTERVAL_S = 0.5
 
 
 class Unlocker:
-    """Unlocks a manager's keys. `app` serves the request; `unlocked` is set afterwards."""
+    """Unlocks a manager's keys. `app` serves the request; `unlocked` is set afterwards.
+
+    The caller sets `serving` once another application has replaced `app`.
+    """
 
     def __init__(self, keys: Keys, access: AccessControl) -> None:
         self._keys = keys
         self._lock = asyncio.Lock()
         self.unlocked = asyncio.Event()
-        self.app = create_locked_api(self.unlock, access)
+        self.serving = asyncio.Event()
+        self.app = create_locked_api(self._unlock_and_wait, self.unlocked.is_set, access)
 
     async def unlock(self, unlock_key: str) -> None:
         """Decrypt the keys with an unlock key in text form.
@@ -56,6 +61,13 @@ class Unlocker:
             await finish_in_thread(self._keys.unlock, parse_unlock_key(unlock_key))
         log.info("manager.unlocked")
         self.unlocked.set()
+
+    async def _unlock_and_wait(self, unlock_key: str) -> None:
+        await self.unlock(unlock_key)
+        # A manager that has not finished its join may wait for others that are still locked.
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_SERVING_TIMEOUT_S):
+                await self.serving.wait()
 
 
 class AutolockWatcher:

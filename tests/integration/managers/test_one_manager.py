@@ -175,9 +175,9 @@ def test_locked_manager_waits_for_its_key(manager: ManagerProcess) -> None:
     wrong = {"UnlockKey": "SWMKEY-1-" + "A" * 43}
     assert "invalid key" in manager.request("POST", "/swarm/unlock", wrong).message
     assert 200 == manager.request("POST", "/swarm/unlock", {"UnlockKey": key}).status
-    wait_until_serving(manager)
-    assert manager.get("/swarm")["Spec"]["EncryptionConfig"]["AutoLockManagers"]
+    # The unlock has taken effect when it is answered.
     assert "not locked" in manager.request("POST", "/swarm/unlock", {"UnlockKey": key}).message
+    assert manager.get("/swarm")["Spec"]["EncryptionConfig"]["AutoLockManagers"]
 
 
 def wait_until_serving(manager: ManagerProcess) -> None:
