@@ -6,6 +6,7 @@ from api.access.operation import Resource
 from api.access.rights import MissingRight, Rights
 from api.access.unrestricted import UNRESTRICTED
 from api.errors import PermissionDenied
+from api.types.stacks import NAMESPACE_LABEL
 
 
 def choose_owner(rights: Rights, kind: Resource, name: str, labelled_stack: str) -> str:
@@ -45,6 +46,7 @@ def _find_default_stack(rights: Rights, kind: Resource) -> str:
     if len(scope.stacks) < len(stacks):
         raise PermissionDenied(
             f"{rights.user} has several scopes, so the {kind} must name its "
-            f"stack: begin its name with the stack's, as in {min(stacks)}_NAME"
+            f"stack: begin its name with the stack's, as in {min(stacks)}_NAME, or add "
+            f"--label {NAMESPACE_LABEL}={min(stacks)}"
         )
     return scope.stacks[0]

@@ -70,8 +70,9 @@ class OutsideScope(PermissionDenied):
 class MissingEntitlement(PermissionDenied):
     """A field needs an entitlement that the user lacks."""
 
-    def __init__(self, user: str, entitlement: Entitlement, field: str) -> None:
-        super().__init__(f"{user} lacks the entitlement '{entitlement}', which {field} needs")
+    def __init__(self, user: str, entitlement: Entitlement, field: str, advice: str = "") -> None:
+        reason = f"{user} lacks the entitlement '{entitlement}', which {field} needs"
+        super().__init__(f"{reason}: {advice}" if advice else reason)
 
 
 class Rights:

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from api.access.fields.rules import apply_rules
 from api.access.ownership import check_name
-from api.access.rights import AdminRequired, Requirement, Rights
+from api.access.rights import AdminRequired, MissingEntitlement, Rights
 from api.errors import PermissionDenied
 from api.types.access import Entitlement, Quota
 from api.types.containers import ContainerCreateRequest
@@ -147,6 +147,14 @@ class ContainerGuard:
     def _check_quota(self, stack: str, purpose: str) -> None:
         """Require `no-limits` in a scope with a quota, since managers count only its tasks."""
         scope = self.rights.get_scope(stack)
-        if scope is not None and scope.Quota not in (None, Quota()):
-            field = f"{purpose} in a scope with a quota"
-            self.rights.require_entitlements(stack, [Requirement(field, Entitlement.NO_LIMITS)])
+        if scope is None or scope.Quota in (None, Quota()):
+            return
+        if not self.rights.is_entitled(Entitlement.NO_LIMITS, stack):
+            raise MissingEntitlement(
+                self.rights.user,
+                Entitlement.NO_LIMITS,
+                f"{purpose} in a scope with a quota",
+                f"the quota of {scope.Name} counts only the tasks of services. Use a service or a "
+                "job (`docker service create`, `docker service update`), or ask an administrator "
+                "for a second scope without a quota",
+            )

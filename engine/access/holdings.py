@@ -94,8 +94,10 @@ def _iter_own_holdings(
     env: ContainersEnv, record: ContainerRecord, scope: AccessScope | None
 ) -> Iterator[Requirement]:
     defaults = _get_defaults(env)
-    if record.is_task:  # its log driver may be the cluster's default, which a node cannot tell
-        defaults = replace(defaults, LogConfig=record.host_config.LogConfig)
+    if record.is_task:
+        # Its log driver may be the cluster's default, which a node cannot tell. Managers have
+        # judged its ulimits without this node's defaults.
+        defaults = replace(defaults, LogConfig=record.host_config.LogConfig, Ulimits=None)
     yield from apply_rules(record.config, CONFIG_RULES)
     yield from list_host_requirements(record.host_config, defaults)
     yield from list_socket_requirements(record.config.Labels or {})
@@ -114,6 +116,7 @@ def _get_defaults(env: ContainersEnv) -> HostConfig:
         Runtime=settings.default_runtime,
         CgroupnsMode=default_cgroupns_mode(env),
         LogConfig=LogConfig(settings.log_driver, dict(settings.log_opts)),
+        Ulimits=[*settings.default_ulimits.values()],
         MaskedPaths=masked_paths(HostConfig(), SecurityOptions(), env.kernel.features()),
         ReadonlyPaths=list(READONLY_PATHS),
     )

@@ -1,14 +1,15 @@
-"""The entitlements of a container's capabilities, OOM score and log driver."""
+"""The entitlements of a container's capabilities, ulimits, sysctls, OOM score and log driver."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
 from typing import Final
 
 from api.access.fields.rules import require_if
 from api.access.rights import Requirement
 from api.types.access import Entitlement
-from api.types.containers import LogConfig
+from api.types.containers import LogConfig, Ulimit
 
 _DEFAULT_CAPABILITY_NAMES: Final = (
     "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE NET_RAW SETFCAP "
@@ -23,6 +24,30 @@ _HARMLESS_LOG_OPTION_NAMES: Final = (
 _HARMLESS_LOG_OPTIONS: Final = frozenset(_HARMLESS_LOG_OPTION_NAMES.split())
 _UNKNOWN_DEFAULT: Final = LogConfig()
 
+# The hard limits that a container has at least, with Linux's defaults and the daemon's unit.
+_USUAL_ULIMITS: Final[Mapping[str, float]] = {
+    **dict.fromkeys(("cpu", "data", "fsize", "locks", "rss", "rttime", "stack"), math.inf),
+    "memlock": 65_536,
+    "msgqueue": 819_200,
+    "nofile": 524_288,
+    "nproc": 65_536,
+}
+# These affect only their network namespace, and claim none of the host's memory.
+_SAFE_SYSCTLS: Final = frozenset(
+    {
+        "net.core.somaxconn",
+        "net.ipv4.ip_local_port_range",
+        "net.ipv4.ip_local_reserved_ports",
+        "net.ipv4.ip_unprivileged_port_start",
+        "net.ipv4.ping_group_range",
+        "net.ipv4.tcp_fin_timeout",
+        "net.ipv4.tcp_keepalive_intvl",
+        "net.ipv4.tcp_keepalive_probes",
+        "net.ipv4.tcp_keepalive_time",
+        "net.ipv4.tcp_syncookies",
+    }
+)
+
 
 def list_capability_requirements(added: Iterable[str], field: str) -> list[Requirement]:
     """Return the requirements of added capabilities. Those that every container has need none."""
@@ -30,6 +55,34 @@ def list_capability_requirements(added: Iterable[str], field: str) -> list[Requi
         Requirement(f"{field} {name}", Entitlement.PRIVILEGED)
         for name in added
         if name.upper().removeprefix("CAP_") not in _DEFAULT_CAPABILITIES
+    ]
+
+
+def list_ulimit_requirements(
+    limits: Iterable[Ulimit], field: str, defaults: Iterable[Ulimit] = ()
+) -> list[Requirement]:
+    """Return the requirements of ulimits above the daemon's `defaults`, or else the usual ones."""
+    ceilings = {**_USUAL_ULIMITS, **{limit.Name: _to_number(limit.Hard) for limit in defaults}}
+    return [
+        Requirement(f"{field} {limit.Name} above {ceiling}", Entitlement.NO_LIMITS)
+        for limit in limits
+        if max(_to_number(limit.Soft), _to_number(limit.Hard))
+        > (ceiling := ceilings.get(limit.Name, 0))
+    ]
+
+
+def _to_number(limit: int) -> float:
+    return math.inf if limit < 0 else limit
+
+
+def list_sysctl_requirements(
+    names: Iterable[str], field: str, *, has_own_network: bool
+) -> list[Requirement]:
+    """Return the requirements of sysctls. Safe ones need none in a network namespace of its own."""
+    return [
+        Requirement(f"{field} {name}", Entitlement.SECURITY_OPTIONS)
+        for name in names
+        if not (has_own_network and name in _SAFE_SYSCTLS)
     ]
 
 

@@ -22,11 +22,14 @@ from api.access.fields.process import (
     list_capability_requirements,
     list_log_requirements,
     list_oom_requirements,
+    list_sysctl_requirements,
+    list_ulimit_requirements,
 )
 from api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from api.access.rights import Requirement
 from api.types.access import AccessScope, Entitlement
 from api.types.containers import HostConfig
+from engine.core.containers.create_checks import joined_container
 from engine.core.networks.bindings import parse_port_requests
 from engine.core.runtime.mount_record import MountRecord
 
@@ -76,9 +79,9 @@ HOST_CONFIG_RULES: Final[Mapping[str, FieldRule]] = {
     **_rows("Dns DnsOptions DnsSearch ExtraHosts PublishAllPorts", HARMLESS),
     **_rows("CapDrop GroupAdd ReadonlyRootfs", HARMLESS),
     **_rows("Binds Mounts Tmpfs VolumeDriver VolumesFrom Links", JUDGED_ELSEWHERE),
-    **_rows("LogConfig MaskedPaths ReadonlyPaths PortBindings", JUDGED_ELSEWHERE),
+    **_rows("LogConfig MaskedPaths ReadonlyPaths PortBindings Sysctls Ulimits", JUDGED_ELSEWHERE),
     **_rows("NetworkMode PidMode IpcMode UTSMode UsernsMode CgroupnsMode", _require_for_host),
-    **_rows("Annotations Runtime Sysctls", Entitlement.SECURITY_OPTIONS),
+    **_rows("Annotations Runtime", Entitlement.SECURITY_OPTIONS),
     **_rows("Cgroup StorageOpt", None),
     "SecurityOpt": _list_security_requirements,
     "Privileged": Entitlement.PRIVILEGED,
@@ -120,11 +123,19 @@ def list_host_requirements(host_config: HostConfig, defaults: HostConfig) -> lis
             if getattr(host_config, name) == getattr(defaults, name)
         },
     )
-    log = host_config.LogConfig
+    log, network_mode = host_config.LogConfig, host_config.NetworkMode
     requirements = [
         *apply_rules(own_values, HOST_CONFIG_RULES, "HostConfig."),
         *list_log_requirements(
             log.Type, log.Config or {}, "HostConfig.LogConfig", defaults.LogConfig
+        ),
+        *list_ulimit_requirements(
+            host_config.Ulimits or (), "HostConfig.Ulimits", defaults.Ulimits or ()
+        ),
+        *list_sysctl_requirements(
+            host_config.Sysctls or (),
+            "HostConfig.Sysctls",
+            has_own_network=network_mode != "host" and joined_container(network_mode) is None,
         ),
     ]
     for name in ("MaskedPaths", "ReadonlyPaths"):

@@ -31,7 +31,7 @@ class BuildAccess:
 
     def check_options(self, options: BuildOptions) -> None:
         """Refuse a build before it reads anything. Errors: PermissionDenied."""
-        self._choose_stack(list_option_requirements(options))
+        self._choose_stack(self._list_option_requirements(options))
 
     def check_remote_source(self) -> None:
         """Refuse to download a context or a file. Errors: PermissionDenied."""
@@ -44,7 +44,7 @@ class BuildAccess:
 
     def admit(self, options: BuildOptions, plan: BuildPlan) -> BuildOptions:
         """Return the options with the stack that owns the steps. Errors: PermissionDenied."""
-        requirements = [*list_option_requirements(options), *list_plan_requirements(plan)]
+        requirements = [*self._list_option_requirements(options), *list_plan_requirements(plan)]
         return replace(options, owner=self._choose_stack(requirements))
 
     def confine(self, container: ContainerRecord) -> ContainerRecord:
@@ -52,6 +52,10 @@ class BuildAccess:
         container = self.guard.admission.adjust(container)
         self.guard.admission.check_networks(container)
         return container
+
+    def _list_option_requirements(self, options: BuildOptions) -> list[Requirement]:
+        default_ulimits = self.guard.env.settings.current.default_ulimits
+        return list_option_requirements(options, default_ulimits.values())
 
     def _choose_stack(self, requirements: Sequence[Requirement]) -> str:
         refusals = []

@@ -221,7 +221,7 @@ def test_build_needs_entitlements(users, registry, tmp_path, instruction, flag, 
 def test_classic_build_needs_entitlements(users, registry):
     for query, entitlement in (
         ("networkmode=host", "host-namespaces"),
-        ("ulimits=[%7B%22Name%22:%22nofile%22%7D]", "no-limits"),
+        ("ulimits=[%7B%22Name%22:%22nofile%22,%22Hard%22:-1%7D]", "no-limits"),
         (f"remote=http://{registry.host}/v2/", "daemon-requests"),
     ):
         status, body = users.blog.request("POST", f"/build?{query}")

@@ -6,9 +6,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from api.access.fields.mounts import list_target_requirements
+from api.access.fields.process import list_ulimit_requirements
 from api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from api.access.rights import Requirement
 from api.types.access import Entitlement
+from api.types.containers import Ulimit
 from engine.builder.cache.core.keys import list_inputs
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import BuildPlan, GitFiles, Mount, RemoteFile, RunCommand
@@ -38,7 +40,7 @@ LIMIT_RULES: Final[Mapping[str, FieldRule]] = {
         HARMLESS,
     ),
     "cgroup_parent": lambda *_: [Requirement("--cgroup-parent", Entitlement.NO_LIMITS)],
-    "ulimits": lambda *_: [Requirement("--ulimit", Entitlement.NO_LIMITS)],
+    "ulimits": HARMLESS,  # see `list_option_requirements`
 }  # fmt: skip
 
 OPTION_RULES: Final[Mapping[str, FieldRule]] = {
@@ -70,9 +72,15 @@ REMOTE_SOURCE: Final = Requirement(
 )
 
 
-def list_option_requirements(options: BuildOptions) -> list[Requirement]:
+def list_option_requirements(
+    options: BuildOptions, default_ulimits: Iterable[Ulimit] = ()
+) -> list[Requirement]:
     """Return the requirements of the options that apply to the whole build."""
-    return apply_rules(options, OPTION_RULES)
+    ulimits = [Ulimit(name, Soft=soft, Hard=hard) for name, soft, hard in options.limits.ulimits]
+    return [
+        *apply_rules(options, OPTION_RULES),
+        *list_ulimit_requirements(ulimits, "--ulimit", default_ulimits),
+    ]
 
 
 def list_plan_requirements(plan: BuildPlan) -> Iterator[Requirement]:

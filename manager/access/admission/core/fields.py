@@ -14,6 +14,8 @@ from api.access.fields.process import (
     list_capability_requirements,
     list_log_requirements,
     list_oom_requirements,
+    list_sysctl_requirements,
+    list_ulimit_requirements,
 )
 from api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if
 from api.access.rights import Requirement
@@ -53,6 +55,9 @@ def list_service_requirements(
         *apply_rules(spec, RULES[ServiceSpec]),
         *list_node_label_requirements(container.Labels, stack, "ContainerSpec.Labels"),
         *_list_swap_requirements(spec.TaskTemplate.Resources or ResourceRequirements()),
+        *list_sysctl_requirements(
+            container.Sysctls, "ContainerSpec.Sysctls", has_own_network=_has_own_network(spec)
+        ),
     ]
     for index, mount in enumerate(container.Mounts):
         field = f"ContainerSpec.Mounts[{index}]"
@@ -63,6 +68,11 @@ def list_service_requirements(
     for source in list_sources(spec.TaskTemplate):
         requirements += list_target_requirements(source.path, f"the {source.kind} {source.name}")
     return requirements
+
+
+def _has_own_network(spec: ServiceSpec) -> bool:
+    networks = (*spec.Networks, *spec.TaskTemplate.Networks)
+    return all(find_predefined_network(network.Target) != "host" for network in networks)
 
 
 def _iter_template_requirements(mount: Mount, name: str, field: str) -> Iterator[Requirement]:
@@ -135,12 +145,11 @@ RULES: Final[Mapping[type[Struct], Mapping[str, FieldRule]]] = {
     ContainerSpec: {
         **_allow("Image Command Args Env Dir User Groups Init StopSignal TTY OpenStdin ReadOnly"),
         **_allow("StopGracePeriod Healthcheck Hosts DNSConfig Isolation CapabilityDrop"),
-        **_allow("Labels Mounts"),  # see `list_service_requirements`
+        **_allow("Labels Mounts Sysctls"),  # see `list_service_requirements`
         **_allow("Hostname Secrets Configs"),  # see references.py
         "Privileges": _judge_part,
-        "Sysctls": _SECURITY_OPTIONS,
         "CapabilityAdd": list_capability_requirements,
-        "Ulimits": Entitlement.NO_LIMITS,
+        "Ulimits": list_ulimit_requirements,
         "OomScoreAdj": list_oom_requirements,
     },
     Privileges: {

@@ -41,8 +41,11 @@ def test_label_of_another_stack_is_refused():
 
 
 def test_user_with_two_scopes_must_name_the_stack():
-    with pytest.raises(PermissionDenied, match="several scopes"):
-        choose("password", grants=("ann deployer shop", "ann deployer blog"))
+    grants = ("ann deployer shop", "ann deployer blog")
+
+    with pytest.raises(PermissionDenied, match=r"--label com\.docker\.stack\.namespace=api"):
+        choose("", grants=grants)
+    assert choose("", "api", grants=grants) == "api"
 
 
 def test_user_of_the_whole_cluster_creates_objects_without_an_owner():

@@ -1,12 +1,13 @@
 """The owners, entitlements and references of new containers."""
 
 import asyncio
+import dataclasses
 
 import pytest
 from msgspec.structs import replace
 
 from api.types.assignments import Confinement
-from api.types.containers import Mount
+from api.types.containers import Mount, Ulimit
 from engine.core.runtime.mount_points import HiddenFile
 from tests.fakes.node import settled
 from tests.fakes.node_api import STACK_LABEL, NodeApi
@@ -47,6 +48,7 @@ BIND_VOLUME = {
         ({"DeviceCgroupRules": ["b 8:* rwm"]}, "devices"),
         ({"CgroupParent": "/"}, "no-limits"),
         ({"OomScoreAdj": -1}, "no-limits"),
+        ({"Ulimits": [{"Name": "memlock", "Soft": -1, "Hard": -1}]}, "no-limits"),
         ({"PortBindings": {"80/tcp": [{"HostPort": "8090-8100"}]}}, "host-networking"),
         ({"LogConfig": {"Type": "journald"}}, "daemon-requests"),
     ],
@@ -74,11 +76,31 @@ async def test_harmless_fields_and_the_scopes_own_paths_and_ports_need_no_entitl
         "Tmpfs": {"/tmp": "size=1m,exec"},
         "LogConfig": {"Config": {"max-size": "1m"}},
         "Memory": 1 << 26,
+        "Ulimits": [{"Name": "nofile", "Soft": 1024, "Hard": 1024}],
+        "Sysctls": {"net.core.somaxconn": "1024"},
     }
 
     container_id = await api.run("alice", "app", HostConfig=host_config)
 
     assert api.env.store.get(container_id).state.is_running
+
+
+async def test_ulimit_above_the_daemons_default_needs_the_entitlement(api):
+    settings = api.env.settings
+    defaults = {"nofile": Ulimit("nofile", Soft=512, Hard=1024)}
+    settings.current = dataclasses.replace(settings.current, default_ulimits=defaults)
+    raised = {"Ulimits": [{"Name": "nofile", "Soft": 512, "Hard": 1025}]}
+
+    reason = await api.refuse_container("alice", HostConfig=raised)
+
+    assert "'no-limits', which HostConfig.Ulimits nofile above 1024 needs" in reason
+
+
+async def test_safe_sysctl_of_another_containers_network_needs_the_entitlement(api):
+    await api.run("alice", "app")
+    host_config = {"NetworkMode": "container:app", "Sysctls": {"net.core.somaxconn": "1"}}
+
+    assert "'security-options'" in await api.refuse_container("alice", HostConfig=host_config)
 
 
 async def test_old_api_version_leaves_no_submount_of_a_read_only_path_writable(api):

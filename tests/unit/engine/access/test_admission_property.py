@@ -323,7 +323,6 @@ def _allow(*_args, **_keywords):
                 "SecurityOpt",
                 "DeviceCgroupRules",
                 "CgroupParent",
-                "Ulimits",
             )
         ),
         (networks.NETWORK_RULES, "IPAM"),
@@ -331,6 +330,7 @@ def _allow(*_args, **_keywords):
         (fields, "list_tmpfs_requirements"),
         (fields, "list_port_requirements"),
         (fields, "list_log_requirements"),
+        (fields, "list_ulimit_requirements"),
         (mounts, "list_bind_requirements"),
         (holdings, "list_stored_volume_requirements"),
         (admission, "check_reference"),

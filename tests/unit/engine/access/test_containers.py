@@ -117,7 +117,8 @@ async def test_update_and_rename_are_checked(api):
 async def test_scope_with_a_quota_has_no_standalone_containers(api):
     await api.create("root", "job", Labels={STACK_LABEL: "batch"})
 
-    assert "quota" in await api.refuse_container("quinn")
+    reason = await api.refuse_container("quinn")
+    assert "counts only the tasks of services. Use a service or a job" in reason
     for verb in ("start", "restart", "update"):
         assert "quota" in await api.refuse("quinn", f"POST /containers/job/{verb}")
 

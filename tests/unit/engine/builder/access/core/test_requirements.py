@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from api.types.access import Entitlement
+from api.types.containers import Ulimit
 from engine.builder.access.core.requirements import (
     COMMAND_RULES,
     LIMIT_RULES,
@@ -59,7 +60,7 @@ def test_ordinary_build_needs_no_entitlement() -> None:
         ("FROM base", {"network": "container:web"}, None),
         ("FROM base", {"network": "host"}, Entitlement.HOST_NAMESPACES),
         ("FROM base", {"limits": StepLimits(cgroup_parent="/")}, Entitlement.NO_LIMITS),
-        ("FROM base", {"limits": StepLimits(ulimits=(("nofile", 1, 1),))}, Entitlement.NO_LIMITS),
+        ("FROM base", {"limits": StepLimits(ulimits=(("nofile", 1, -1),))}, Entitlement.NO_LIMITS),
         (f"FROM base\nADD {URL} /", {}, Entitlement.DAEMON_REQUESTS),
         (f"FROM base\nADD {URL}.git /", {}, Entitlement.DAEMON_REQUESTS),
         (
@@ -78,3 +79,12 @@ def test_dangerous_build_needs_its_entitlement(
     text: str, options: dict[str, Any], expected: Entitlement | None
 ) -> None:
     assert list_entitlements(text, **options) == {expected}
+
+
+def test_ulimit_needs_the_entitlement_only_above_the_daemons_default() -> None:
+    options = BuildOptions(limits=StepLimits(ulimits=(("nofile", 1024, 1024),)))
+
+    [requirement] = list_option_requirements(options, [Ulimit("nofile", 512, 512)])
+
+    assert requirement.field == "--ulimit nofile above 512"
+    assert list_option_requirements(options) == []

@@ -93,6 +93,8 @@ def test_grant_in_the_whole_cluster_needs_entitlements_too(teams):
         network("none"),
         port(8000),
         container(CapabilityAdd=["CAP_CHOWN"], CapabilityDrop=["ALL"], OomScoreAdj=500),
+        container(Ulimits=[{"Name": "nofile", "Soft": 1024, "Hard": 65536}]),
+        container(Sysctls={"net.core.somaxconn": "1024"}),
         container(Privileges={"NoNewPrivileges": True, "Seccomp": {"Mode": "default"}}),
         task(LogDriver={"Name": "local", "Options": {"max-size": "1m"}}),
         labels({"skep.secrets.env.TOKEN": "token", "skep.rollout.check.errors": "a < b"}),
@@ -103,6 +105,14 @@ def test_grant_in_the_whole_cluster_needs_entitlements_too(teams):
 def test_harmless_fields_need_nothing(teams, change):
     spec: ServiceSpec = with_defaults(teams.build("shop_web", change))
     assert list_service_requirements(spec, "shop", SHOP) == []
+
+
+def test_safe_sysctl_needs_the_entitlement_on_the_hosts_network(teams):
+    spec = teams.build("shop_web", network("host"), container(Sysctls={"net.core.somaxconn": "1"}))
+
+    entitlements = {r.entitlement for r in list_service_requirements(spec, "shop", SHOP)}
+
+    assert entitlements == {Entitlement.HOST_NAMESPACES, Entitlement.SECURITY_OPTIONS}
 
 
 @pytest.mark.parametrize("address", ["", "off"])
