@@ -14,7 +14,7 @@ from api.compatibility import NEWEST_LEVEL
 from api.ids import new_object_id
 from api.swarm_errors import SwarmLocked
 from manager.adapters.backup_file import AesGcmBackupCodec, BadBackup
-from manager.adapters.external_issuer import CfsslIssuer
+from manager.adapters.external_issuer import CfsslIssuer, ExternalIssuerFailed
 from manager.cluster.ca.sign import roots_pem, sign
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.swarm.init import (
@@ -25,6 +25,7 @@ from manager.cluster.swarm.init import (
     remove_former_managers,
 )
 from manager.consensus.member_table import MemberAddress
+from manager.core.ca.signer import get_signer
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.store.codec import FieldReader
@@ -33,7 +34,7 @@ from manager.core.store.migrate import SCHEMA
 from manager.core.store.query import View
 from manager.core.store.snapshot import decode_snapshot
 from manager.core.store.transaction import Transaction
-from manager.ports.issuer import Issuer
+from manager.ports.issuer import ExternalIssuer, Issuer
 from manager.startup.join import fetch_unlock_key
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.startup.state_directory import OpenedRaftLog, StateDirectory, StoreSnapshot
@@ -94,7 +95,9 @@ async def _init_cluster(
     else:
         cluster, snapshot = new_cluster(new_object_id(), init_config.Request, issuer), None
     identity = Identity(node_id, CertificateRole.MANAGER, cluster.id)
-    credentials = await _issue_first_credentials(cluster, identity, issuer)
+    credentials = await issue_first_credentials(
+        cluster, identity, issuer, CfsslIssuer(lambda: None)
+    )
     node = new_node(
         node_id, init_config.Request.Availability, init_config.Description, credentials.chain
     )
@@ -153,12 +156,22 @@ def _read_backup(init_config: InitConfig) -> tuple[Cluster, StoreSnapshot, Seque
     return cluster, StoreSnapshot(chunks, view.version), list_former_managers(view.nodes)
 
 
-async def _issue_first_credentials(
-    cluster: Cluster, identity: Identity, issuer: Issuer
+async def issue_first_credentials(
+    cluster: Cluster, identity: Identity, issuer: Issuer, external_issuer: ExternalIssuer
 ) -> Credentials:
-    """Return the first manager's credentials, signed locally or by an external CA."""
+    """Return the first manager's credentials, signed locally or by an external CA.
+
+    If the external CAs fail and the cluster has its root's key, that key signs, as in Docker.
+    Errors:  ExternalIssuerFailed.
+    """
     key = new_key()
-    external_issuer = CfsslIssuer(lambda: None)
-    config = cluster.spec.CAConfig
-    chain = await sign(issuer, external_issuer, cluster.root, config, new_csr(key), identity)
+    config, csr = cluster.spec.CAConfig, new_csr(key)
+    try:
+        chain = await sign(issuer, external_issuer, cluster.root, config, csr, identity)
+    except ExternalIssuerFailed as error:
+        if not get_signer(cluster.root).key:
+            raise
+        log.warning("ca.first_certificate_signed_locally", reason=error.message)
+        local_config = replace(config, ExternalCAs=[])
+        chain = await sign(issuer, external_issuer, cluster.root, local_config, csr, identity)
     return Credentials(roots=roots_pem(cluster.root), chain=chain, key=key_to_pem(key))
