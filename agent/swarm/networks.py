@@ -44,6 +44,7 @@ from engine.networks.prune import prune
 from engine.networks.record import LOCAL, SWARM, NetworkRecord
 from engine.networks.remove import remove
 from engine.overlay.env import OverlayEnv
+from engine.overlay.inspect import describe_services
 from process.lazy_imports import lazy_imports
 
 if TYPE_CHECKING:
@@ -139,6 +140,8 @@ async def inspect_node_network(
         network = await _inspect_on_node(env, ref)
         if network.Scope != SWARM:
             raise NoSuchNetwork(ref)
+        if is_verbose and env.guard is UNRESTRICTED:  # a worker does not know the services' scopes
+            return replace(network, Services=describe_services(env.overlay.state, network.Id))
         return network
     path = f"/networks/{quote(ref, safe='')}?verbose={str(is_verbose).lower()}"
     try:
