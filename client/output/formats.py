@@ -96,4 +96,4 @@ def _parse_format(text: str) -> str:
         from client.output.templates import check_template  # noqa: PLC0415 - slow to import
 
         check_template(text)
-    return text
+    return re.sub(r"^table *(?=\{\{)", "table ", text)  # `docker` takes any number of spaces

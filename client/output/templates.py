@@ -19,6 +19,8 @@ from client.output.table import format_table
 
 _NAME = "--format"
 _FIELD = re.compile(r"\.([A-Za-z]\w*)")
+_ACTION = re.compile(r"\{\{.*?\}\}")
+_BLOCK = re.compile(r"\{\{-?\s*end\b")
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 
@@ -42,17 +44,25 @@ def _join(budget: Budget, parts: Value, separator: bytes) -> bytes:
 def _index(budget: Budget, value: Value, *keys: Value) -> Value:
     """Index as Go does, and also an object, whose fields are the keys of its JSON."""
     for key in keys:
-        if isinstance(value, Record) and isinstance(key, bytes) and key in value.fields:
+        if value is None and isinstance(key, bytes):  # a missing map is empty
+            value = b""
+        elif isinstance(value, Record) and isinstance(key, bytes) and key in value.fields:
             value = value.fields[key]
         else:
             value = PREDEFINED["index"].call(budget, value, key)
     return value
 
 
+def _length(budget: Budget, value: Value) -> Value:
+    """Count as Go does, where a missing list or map is empty."""
+    return 0 if value is None else PREDEFINED["len"].call(budget, value)
+
+
 _FUNCTIONS = {
     **LOG_FUNCTIONS,
     "join": Function(_join, (object, bytes)),
     "index": Function(_index, (object,), object),
+    "len": Function(_length, (object,)),
 }
 
 
@@ -95,8 +105,14 @@ def _render(source: str, item: object) -> str:
 
 
 def _derive_heading(column: str) -> str:
-    """Name a column after its last field: `NEW TASKS` for `{{.NewTasks}}`."""
-    fields = _FIELD.findall(column)
+    """Name a column after its fields: `NAME:NEW TASKS` for `{{.Name}}:{{.NewTasks}}`."""
+    if len(_ACTION.findall(column)) > 1 and not _BLOCK.search(column):
+        return _ACTION.sub(lambda action: _name_last_field(action[0]), column).replace("\n", " ")
+    return _name_last_field(column)
+
+
+def _name_last_field(text: str) -> str:
+    fields = _FIELD.findall(text)
     return _WORD_BOUNDARY.sub(" ", fields[-1]).upper() if fields else ""
 
 

@@ -27,6 +27,7 @@ def _rollouts(scripted_daemon: ScriptedDaemon, monkeypatch: pytest.MonkeyPatch) 
     ("flag", "expected"),
     [
         ("-q", "web\nbackend\n"),
+        ("--format=table{{.Service}}", "SERVICE\nweb\nbackend\n"),
         (r"--format={{.Service}}\t{{.IsHalted}}", "web\tfalse\nbackend\tfalse\n"),
         ("--format={{range .Steps}}{{json .}}{{end}}", '{"Share":5,"Hold":null}\n\n'),
         (

@@ -24,10 +24,28 @@ class Row(Struct):
         ('{{join .Numbers ","}}', "1,2"),
         ('{{join .Missing ","}}.', "."),
         ('{{index . "Name"}} {{index . "Numbers" 1}}', "web 2"),
+        ("{{len .Missing}} {{len .Numbers}}", "0 2"),
+        ('{{index .Missing "key"}}.', "."),
+        ("{{upper .Name}} {{title .Name}} {{lower `A`}} {{truncate .Name 1}}", "WEB Web a w"),
+        ('{{pad .Name 1 2}}{{split .Name "e"}}{{slice .Numbers 1}}', " web  [w b][2]"),
     ],
 )
 def test_function_accepts_the_values_of_json(template: str, line: str) -> None:
     assert render_items(template, [Row("web", [1, 2])]) == [line]
+
+
+@pytest.mark.parametrize(
+    ("column", "heading"),
+    [
+        ("{{.Name}}:{{len .Numbers}}", "NAME:NUMBERS"),
+        ("{{len .Numbers}} in all", "NUMBERS"),
+        ("{{if .Missing}}yes{{else}}no{{end}}", "MISSING"),
+    ],
+)
+def test_heading_names_the_fields_of_its_column(column: str, heading: str) -> None:
+    [first_line, _] = render_items(f"table {column}", [Row("web", [1, 2])])
+
+    assert first_line == heading
 
 
 def test_large_object_has_no_limit() -> None:
