@@ -55,7 +55,7 @@ RELOADABLE = (
 _BUILT_IN_SECCOMP_PROFILES = frozenset({"", "builtin", "unconfined"})
 _ANY_KERNEL = (6, 0)  # an arbitrary kernel version, used only to validate a seccomp profile
 _NOOP_FEATURES = {
-    "buildkit": "docker build works either way",
+    "buildkit": "clients choose the classic builder with DOCKER_BUILDKIT=0",
     "containerd-snapshotter": "there is one image store",
 }
 

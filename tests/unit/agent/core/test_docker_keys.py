@@ -126,6 +126,13 @@ def test_ignored_key_produces_warning() -> None:
     ] == list(config.warnings)
 
 
+def test_turning_buildkit_off_produces_warning() -> None:
+    [warning] = build_config({"features": {"buildkit": False}}).warnings
+
+    assert "buildkit changes nothing" in warning
+    assert "DOCKER_BUILDKIT=0" in warning
+
+
 def test_selinux_and_the_cgroup_driver_become_settings() -> None:
     settings = build_config({"selinux-enabled": True, **ACCEPTED["kubernetes"]}).settings
 
