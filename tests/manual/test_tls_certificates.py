@@ -15,8 +15,11 @@ from tests.manual.pages import example
 
 @pytest.mark.parametrize("host", ["node1", "192.0.2.11"])
 def test_server_and_client_verify_each_other(tmp_path: Path, host: str) -> None:
-    names = ("ca", "server-certificate", "client-certificate")
-    script = "".join(example("login.md", name) for name in names)
+    script = (
+        example("login.md", "ca")
+        + example("login.md", "server-certificate")
+        + example("login.md", "client-certificate")
+    )
     subprocess.run(["bash", "-ec", script], cwd=tmp_path, check=True, capture_output=True)
     server, client = (
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER),
