@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 import os
 from collections.abc import AsyncIterator
+from contextlib import closing
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from engine.adapters.logs.log_files import DiskLogFiles
-from engine.ports.logs import LogCursor, LogFiles
+from engine.ports.logs import FilePosition, LogCursor, LogFiles
 
 PREFIX = b"2024-01-01T00:00:00.000000000+00:00 stdout F "
 
@@ -169,3 +172,60 @@ async def test_symlink_at_log_path_is_not_followed(
 
     assert await cursor.read(lambda block: block) is None
     cursor.close()
+
+
+def read_inode(path: Path) -> int:
+    """Return a file's inode."""
+    return path.stat().st_ino
+
+
+def archive(path: Path, number: int, data: bytes) -> None:
+    """Write a compressed file whose original had the inode that the current file has now."""
+    with (
+        Path(f"{path}.{number}.gz").open("wb") as file,
+        gzip.GzipFile(str(read_inode(path)), "wb", fileobj=file) as compressed,
+    ):
+        compressed.write(data)
+
+
+async def read_from(files: LogFiles, path: Path, position: FilePosition) -> bytes:
+    """Read what follows a position, as after a restart."""
+    with closing(await files.open(path, follow=False)) as cursor:
+        await cursor.seek(position)
+        return await read_all(cursor)
+
+
+@pytest.mark.parametrize("files_read", [1, 2, 3])
+async def test_position_finds_its_file_among_others_with_the_same_inode(
+    files: LogFiles, path: Path, files_read: int
+) -> None:
+    """A file system gives the inode of a file that was compressed to a later one."""
+    records = [lines("text").replace(b"2024", year) for year in (b"2021", b"2022", b"2023")]
+    append(path, records[2])
+    archive(path, 2, records[0])
+    archive(path, 1, records[1])
+    with closing(await files.open(path, follow=False)) as cursor:
+        for _ in range(files_read):
+            await cursor.read(lambda block: block)
+        position = cursor.position
+
+    assert await read_from(files, path, position) == b"".join(records[files_read:])
+
+
+async def test_position_in_a_deleted_file_skips_nothing(files: LogFiles, path: Path) -> None:
+    """The current file has the deleted one's inode."""
+    append(path, lines("one", "two"))
+    position = FilePosition(read_inode(path), len(lines("one")), b"2023")
+
+    assert await read_from(files, path, position) == lines("one", "two")
+
+
+async def test_position_that_an_earlier_release_stored_is_found(
+    files: LogFiles, path: Path
+) -> None:
+    """It has only the inode and the offset."""
+    append(path, lines("one", "two"))
+    stored = msgspec.msgpack.encode([read_inode(path), len(lines("one"))])
+    position = msgspec.msgpack.decode(stored, type=FilePosition)
+
+    assert await read_from(files, path, position) == lines("two")

@@ -89,7 +89,9 @@ class DiskLogCursor:
     @property
     def position(self) -> FilePosition | None:
         """The position of the next read, or None if no file is open."""
-        return FilePosition(self._segments[0].inode, self._offset) if self._segments else None
+        if not self._segments:
+            return None
+        return FilePosition(self._segments[0].inode, self._offset, self._segments[0].start)
 
     async def read(self, render: Callable[[bytes], bytes], block_bytes: int = 0) -> bytes | None:
         """Read the next block and return the result of `render`; return None at end of file."""
@@ -134,7 +136,7 @@ class DiskLogCursor:
         is_continued = False
         for index in range(len(self._segments) - 1, -1, -1):
             segment = self._segments[index]
-            segment.decompress(self._path.parent)
+            segment.read_start(self._path.parent)
             size = os.fstat(segment.fd).st_size
             read_at = _create_reader(segment.fd)
             self._offset, count = find_tail_offset(read_at, size, lines, is_continued=is_continued)
@@ -147,11 +149,14 @@ class DiskLogCursor:
                 return
 
     def _seek(self, position: FilePosition) -> None:
-        if not any(segment.inode == position.inode for segment in self._segments):
-            return
-        while self._segments[0].inode != position.inode:
-            self._segments.pop(0).close()
-        self._offset = position.offset
+        for index, segment in reversed(list(enumerate(self._segments))):
+            if segment.inode != position.inode:
+                continue
+            if segment.read_start(self._path.parent).startswith(position.start):
+                for _ in range(index):
+                    self._segments.pop(0).close()
+                self._offset = position.offset
+                return
 
     def _read(self, render: Callable[[bytes], bytes], block_bytes: int) -> bytes | None:
         while True:
@@ -162,13 +167,15 @@ class DiskLogCursor:
             self._segments[0].decompress(self._path.parent)
             data = os.pread(self._segments[0].fd, block_bytes, self._offset)
             if data:
+                self._segments[0].read_start(self._path.parent)
                 self._offset += len(data)
                 return render(data)
             if len(self._segments) > 1:
                 self._segments.pop(0).close()
                 self._offset = 0
             elif os.fstat(self._segments[0].fd).st_size < self._offset:
-                self._offset = 0  # Truncated in place, as logrotate's copytruncate does.
+                # Truncated in place, as logrotate's copytruncate does.
+                self._offset, self._segments[0].start = 0, b""
             elif not self._open_newer():
                 return None
 

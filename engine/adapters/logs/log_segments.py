@@ -17,6 +17,8 @@ from pathlib import Path
 
 import structlog
 
+from engine.core.logs.log_renderer import TIMESTAMP_BYTES
+
 log = structlog.get_logger(__name__)
 
 _FNAME_FLAG = 0x08
@@ -33,6 +35,14 @@ class Segment:
     device: int
     inode: int
     is_compressed: bool
+    start: bytes = b""
+
+    def read_start(self, directory: Path) -> bytes:
+        """Return the file's first bytes, and keep them in `start`. Errors: OSError."""
+        self.decompress(directory)
+        if len(self.start) < TIMESTAMP_BYTES:
+            self.start = os.pread(self.fd, TIMESTAMP_BYTES, 0)
+        return self.start
 
     def is_same(self, other: Segment) -> bool:
         """Return whether both segments are the same log file, compressed or not."""
