@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
 
@@ -24,4 +25,14 @@ def measure_usage(directory: Path) -> int:
                         total += info.st_size
         except FileNotFoundError:
             continue  # a running container may delete files during the walk
+    return total
+
+
+def measure_writable_layer(directory: Path) -> int:
+    """Return the size of a container's own files. As with Docker, the link /etc/mtab is none."""
+    total = measure_usage(directory)
+    with suppress(OSError):
+        etc = directory / "etc"
+        if not etc.is_symlink() and (etc / "mtab").readlink() == Path("/proc/mounts"):
+            return max(total - len("/proc/mounts"), 0)
     return total

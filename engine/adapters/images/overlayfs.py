@@ -38,7 +38,7 @@ import structlog
 from api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound, SkepError
 from engine.adapters.ext4_topdir import set_topdir_flag
 from engine.adapters.images import docker_layout
-from engine.adapters.images.disk_usage import measure_usage
+from engine.adapters.images.disk_usage import measure_writable_layer
 from engine.adapters.images.rootfs_directory import allow_traversal, stage_rootfs
 from engine.adapters.images.unlisted import has_inherited_attributes, inherit_attributes
 from engine.adapters.images.unpack_process import UnpackPool
@@ -215,7 +215,7 @@ class OverlaySnapshotter:
 
     async def usage(self, container_id: str) -> int:
         """Return the size of the writable layer in bytes."""
-        return await self._run(measure_usage, self._roots / container_id / "upper")
+        return await self._run(measure_writable_layer, self._roots / container_id / "upper")
 
     def container_ids(self) -> set[str]:
         """Return the containers that have a writable layer on disk."""
