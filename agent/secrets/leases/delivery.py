@@ -98,9 +98,9 @@ async def _switch_when_due(
         return may_switch(lease) and lease.request not in busy
 
     async def switch(lease: Lease) -> None:
-        if await _fetch_changes(leases, lease):
+        if has_changed := await _fetch_changes(leases, lease):
             await leases.notices.retry("cannot switch to new credentials", switch_files)
-        leases.retire([lease], has_grace=True)
+        leases.retire([lease], has_grace=has_changed)
         busy.remove(lease.request)
 
     async with asyncio.TaskGroup() as group:

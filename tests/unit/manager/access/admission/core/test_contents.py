@@ -134,10 +134,16 @@ def test_vault_is_not_read_outside_the_scopes_paths(teams, source):
     assert teams.leader.vault.reads == []
 
 
-@pytest.mark.parametrize("rest", ["../blog/db", "%2e%2e/blog/db", "/db", "db?x=1", "..\\blog"])
+@pytest.mark.parametrize("rest", ["../blog/db", "%2e%2e/blog/db", "/db", "..\\blog"])
 def test_vault_path_cannot_leave_its_prefix(teams, rest):
     with pytest.raises(InvalidArgument, match="write a path of Vault's API"):
         teams.add_secret("alice", "token", vault(f"secret/data/shop/{rest}"))
+
+
+@pytest.mark.parametrize("query", ["x=1", "version=1&x=1", "version=1/../../blog/db"])
+def test_vault_path_has_no_query_but_a_version(teams, query):
+    with pytest.raises(InvalidArgument, match="the only query is"):
+        teams.add_secret("alice", "token", vault(f"secret/data/shop/db?{query}"))
 
 
 def test_vault_is_read_with_the_owners_identity_until_the_path_is_withdrawn(teams):
