@@ -19,8 +19,6 @@ from client.output.table import format_table
 
 _NAME = "--format"
 _FIELD = re.compile(r"\.([A-Za-z]\w*)")
-_ACTION = re.compile(r"\{\{.*?\}\}")
-_BLOCK = re.compile(r"\{\{-?\s*end\b")
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 
@@ -105,14 +103,8 @@ def _render(source: str, item: object) -> str:
 
 
 def _derive_heading(column: str) -> str:
-    """Name a column after its fields: `NAME:NEW TASKS` for `{{.Name}}:{{.NewTasks}}`."""
-    if len(_ACTION.findall(column)) > 1 and not _BLOCK.search(column):
-        return _ACTION.sub(lambda action: _name_last_field(action[0]), column).replace("\n", " ")
-    return _name_last_field(column)
-
-
-def _name_last_field(text: str) -> str:
-    fields = _FIELD.findall(text)
+    """Name a column after its last field: `NEW TASKS` for `{{.NewTasks}}`."""
+    fields = _FIELD.findall(column)
     return _WORD_BOUNDARY.sub(" ", fields[-1]).upper() if fields else ""
 
 
