@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 
-from tests.releases.transcript import BlockKey, Step
+from tests.releases.third_release import access, deploys, objects, remote, setup
+from tests.releases.transcript import CREATE, REMOVE_SERVICES, BlockKey, Correction, Step
 
 _TASK_COUNTS = r"running: \d+ old, \d+ new"
 _NEXT_STATE = r"\d+ % of traffic is on revision \d+: (starting|holding|baking).*"
 _NUMBERS = r"\b\d[\d,.]*"
-_REMOVE_SERVICES = Step("docker service rm $(docker service ls -q)")
-_CREATE = "docker service create -d --no-resolve-image"
 _WORKER_TOKEN = "$(docker -H $MANAGER_URL swarm join-token -q worker)"
 # Without a terminal, as in a script.
 _DEMO = {"-it skep-demo sh": "skep-demo true"}
@@ -22,13 +22,13 @@ def _use_secrets(service: str) -> Step:
         echo old | docker secret create password -
         echo old | docker config create settings -
         echo new | tee new-password.txt > settings.conf
-        {_CREATE} --name {service} --secret password --config settings web:1
+        {CREATE} --name {service} --secret password --config settings web:1
         replicas {service} 1/1
     """)
 
 
 _FOUR_REVISIONS = Step(f"""
-    {_CREATE} --name web --replicas 0 web:1
+    {CREATE} --name web --replicas 0 web:1
     for tag in 2 3 4; do docker service update -d --image web:$tag web; done >/dev/null
 """)
 _SHOW_IMAGE = Step("docker service inspect -f '{{.Spec.TaskTemplate.ContainerSpec.Image}}' web")
@@ -37,8 +37,8 @@ _SHOW_LABELS = Step("docker service inspect -f '{{json .Spec.Labels}}' web")
 # What the prose of 0.1.0 and 0.2.0 promises, or these releases simply did.
 _EARLY_HABITS = (
     Step(f"""
-        {_CREATE} --name typo --replicas 0 --label skep.scheduler=foo web:1
-        {_CREATE} --name place --replicas 0 --container-label skep.rollout.strategy=canary web:1
+        {CREATE} --name typo --replicas 0 --label skep.scheduler=foo web:1
+        {CREATE} --name place --replicas 0 --container-label skep.rollout.strategy=canary web:1
         docker volume create --label skep.rebalance=auto --label a=1 one
         docker volume create --label b=1 other
         docker volume prune --all --force --filter 'label!=a' --filter 'label!=b'
@@ -64,7 +64,7 @@ _EARLY_HABITS = (
         replicas reader 1/1
         echo $(docker exec $(docker ps -q -f name=reader) ls -lL /run/secrets/s | cut -c1-10)
     """),
-    _REMOVE_SERVICES,
+    REMOVE_SERVICES,
 )
 
 
@@ -91,7 +91,7 @@ def _restore_on_worker(block: BlockKey, lines: slice) -> Sequence[Step]:
 
 _FIRST: Sequence[Step] = (
     Step(("README.md", 2), _DEMO),
-    Step(f"{_CREATE} --name web web:1"),
+    Step(f"{CREATE} --name web web:1"),
     Step(("services.md", 2), {"update ": "update -d "}, lines=slice(0, 1)),
     _SHOW_LABELS,
     Step(("services.md", 2), {"update ": "update -d "}, lines=slice(1, 2)),
@@ -148,7 +148,7 @@ _SECOND: Sequence[Step] = (
     """),
     Step(("rollouts.md", 8), {"web-tests:1 curl -f": "busybox wget -q -O -", "/health": "/"}),
     Step(f"{_AT_GATE}\nupdate_state web"),
-    _REMOVE_SERVICES,
+    REMOVE_SERVICES,
     Step(("rollouts.md", 3), {"services:": 'version: "3.8"\nservices:'}, file="stack.yml"),
     Step("""
         docker stack deploy --detach -c stack.yml store
@@ -159,12 +159,12 @@ _SECOND: Sequence[Step] = (
         skep rollout status store_web
         update_state store_web
     """),
-    _REMOVE_SERVICES,
+    REMOVE_SERVICES,
     _FOUR_REVISIONS,
     Step(("services.md", 2)),
     _SHOW_IMAGE,
     Step(("services.md", 3), {"update ": "update -d "}),
-    _REMOVE_SERVICES,
+    REMOVE_SERVICES,
     Step(("services.md", 4)),
     Step(("services.md", 5)),
     _use_secrets("user"),
@@ -193,18 +193,18 @@ _THIRD: Sequence[Step] = (
     Step(("rollouts.md", 4), varying=_NEXT_STATE),
     Step(("rollouts.md", 5), output="none"),
     Step("skep rollout history -q web\nskep rollout status --format '{{.State}} {{.Share}}' web"),
-    _REMOVE_SERVICES,
+    REMOVE_SERVICES,
     _FOUR_REVISIONS,
     Step(("services.md", 2)),
     _SHOW_IMAGE,
     Step(("services.md", 3), {"update ": "update -d "}),
     Step(("maintenance.md", 4)),
     _SHOW_LABELS,
-    _REMOVE_SERVICES,
+    REMOVE_SERVICES,
     Step(("services.md", 4)),
     Step(("services.md", 5)),
-    Step(f"{_CREATE} --name typo --label skep.scheduler=foo web:1"),
-    _REMOVE_SERVICES,
+    Step(f"{CREATE} --name typo --label skep.scheduler=foo web:1"),
+    REMOVE_SERVICES,
     _use_secrets("web"),
     Step(("secrets.md", 1)),
     Step(("secrets.md", 3), varying=r"\b[0-9a-z]{12}\b|host\d"),
@@ -214,20 +214,20 @@ _THIRD: Sequence[Step] = (
     Step(("maintenance.md", 1), {"host2": "host1"}, output="last line"),
     Step(("stateful.md", 1), {"--quiet": "-d", "skep claim": "replicas db 2/2\nskep claim"}),
     Step(("maintenance.md", 3), {"host2": "host1"}),
-    _REMOVE_SERVICES,
+    REMOVE_SERVICES,
     Step(("stacks.md", 1), file="blog.yml"),
     Step("echo key > api-key.txt"),
     Step(("stacks.md", 2), output="last line"),
     Step(("stacks.md", 3)),
     Step(("stacks.md", 5), output="last line"),
     Step(("stacks.md", 8), lines=slice(0, 1)),
-    _REMOVE_SERVICES,
+    REMOVE_SERVICES,
     Step(("tasks.md", 1), {"create ": "create --stop-signal KILL "}),
     Step(("autoscaling.md", 1), {"create ": "create -d "}),
     Step(("autoscaling.md", 2), output="none"),
     Step(("api.md", 1), output="none"),
     Step(("monitoring.md", 12), output="none"),
-    _REMOVE_SERVICES,
+    REMOVE_SERVICES,
     Step(("operations.md", 1), _PRUNE, lines=slice(0, 2)),
     Step(("swarm.md", 1)),
     Step(("swarm.md", 5), output="none"),
@@ -236,13 +236,40 @@ _THIRD: Sequence[Step] = (
     Step(("operations.md", 2), varying=_NUMBERS),
 )
 
-STEPS: Mapping[str, Sequence[Step]] = {"0.1.0": _FIRST, "0.2.0": _SECOND, "0.3.0": _THIRD}
+
+@dataclass(frozen=True)
+class Chapter:
+    """Steps that share a cluster and a transcript.
+
+    has_tls:       each daemon has a TLS port for users who log in.
+    has_registry:  `$REGISTRY` has `base:1` for three platforms, and `$ROOTFS_URL` is a tar file.
+    heartbeat:     also the period of the nodes' statistics.
+    corrections:   the only differences from the transcript, besides new fields of JSON.
+    """
+
+    version: str
+    steps: Sequence[Step]
+    has_tls: bool = False
+    has_registry: bool = False
+    heartbeat: str = "1m"
+    corrections: Sequence[Correction] = ()
+
+
+CHAPTERS: Mapping[str, Chapter] = {
+    "0.1.0": Chapter("0.1.0", _FIRST),
+    "0.2.0": Chapter("0.2.0", _SECOND),
+    "0.3.0": Chapter("0.3.0", _THIRD),
+    "0.3.0-access": Chapter("0.3.0", access.STEPS, has_tls=True, has_registry=True),
+    "0.3.0-deploys": Chapter("0.3.0", deploys.STEPS),
+    "0.3.0-objects": Chapter("0.3.0", objects.STEPS, heartbeat="15s"),
+    "0.3.0-remote": Chapter("0.3.0", remote.STEPS, has_tls=True, has_registry=True),
+    "0.3.0-setup": Chapter("0.3.0", setup.STEPS, has_registry=True),
+}
 
 _NO_COMMANDS = "a drawing, output or settings"
 _MACHINE = "changes the machine or the clone; tests/integration/node covers that"
 _REPEATED = "repeats commands of other blocks"
 _SERVERS = "needs other servers, plugins or hardware"
-_NOT_YET = "only today's version of the page is run, by tests/manual or tests/integration"
 
 LEFT_OUT: Mapping[str, Mapping[str, Sequence[str | BlockKey]]] = {
     "0.1.0": {
@@ -259,21 +286,31 @@ LEFT_OUT: Mapping[str, Mapping[str, Sequence[str | BlockKey]]] = {
         _SERVERS: ("kubernetes.md",),
     },
     "0.3.0": {
-        _NO_COMMANDS: ("configuration.md",),
-        _MACHINE: ("README.md", "cluster-setup.md", "install.md", "rootless.md"),
-        _SERVERS: (
-            "authorization-plugins.md", "ci.md", "cluster-volumes.md", "docker-files.md",
-            "gateway.md", "identity.md", "kubernetes.md", "logging.md", "login.md",
-            "network-plugins.md", "plugins.md", "privileges.md", "prometheus.md", "providers.md",
-            "proxies.md", "security-profiles.md", "signed-images.md", "vault.md", "volumes.md",
+        _MACHINE: ("install.md", "rootless.md", ("swarm.md", 6), ("docker-files.md", 3)),
+        "needs Vault": (
+            "vault.md", ("identity.md", 2), ("swarm.md", 7), ("secrets.md", 17),
+            ("secrets.md", 18), ("secrets.md", 19), ("secrets.md", 20),
         ),
-        _NOT_YET: (
-            "access.md", "api.md", "audit.md", "autoscaling.md", "cli.md", "compatibility.md",
-            "compose-files.md", "dashboard.md", "dashboard-hosting.md", "entitlements.md",
-            "images.md", "monitoring.md", "networks.md", "operations.md", "roles.md", "rollouts.md",
-            "scale.md", "scope-images.md", "secrets.md", "stacks.md", "stateful.md", "swarm.md",
-            "tasks.md",
+        "needs Prometheus, or is a file for it": (
+            "prometheus.md", ("rollouts.md", 9), ("rollouts.md", 10), ("secrets.md", 15),
         ),
+        "needs a plugin": (
+            "cluster-volumes.md", "logging.md", "network-plugins.md",
+            "plugins.md", ("secrets.md", 16), ("volumes.md", 1),
+        ),
+        "needs an identity provider": (("providers.md", 2),),
+        "needs an ACME server": (("rollouts.md", 1),),
+        "needs an SSH server": (("cli.md", 2),),
+        "needs Kubernetes": ("kubernetes.md",),
+        "needs Traefik, nginx or HAProxy in a task": (
+            ("proxies.md", 1), ("proxies.md", 3), ("proxies.md", 4), ("proxies.md", 5),
+        ),
+        "needs cosign, notation or Sigstore": (
+            ("signed-images.md", 1), ("signed-images.md", 7), ("signed-images.md", 10),
+            ("signed-images.md", 11),
+        ),
+        "needs AppArmor, SELinux or systemd": ("security-profiles.md",),
+        "needs GPUs": (("privileges.md", 5),),
     },
 }  # fmt: skip
 """By reason, the blocks that no step runs. A page stands for all of its other blocks."""

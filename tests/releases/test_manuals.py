@@ -8,15 +8,18 @@ from typing import Any
 
 import pytest
 
+from api.compatibility import CORRECTIONS
 from api.formats import CLUSTER_SCHEMA
+from tests.docker_plugins import CONFIGS
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.releases import RELEASES, unpack_release
 from tests.integration.cluster.swarm import nodes, wait_for_node_state
 from tests.integration.node.node import wait_until
+from tests.integration.node.registry import BINARY as REGISTRY
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import ROOT
-from tests.releases.examples import LEFT_OUT, STEPS
+from tests.releases.examples import CHAPTERS, LEFT_OUT, Chapter
 from tests.releases.record import TRANSCRIPTS, start_cluster, write_command
 from tests.releases.transcript import read_blocks, run_steps
 
@@ -36,12 +39,21 @@ def upgrade(hosts: Cluster, version: str) -> None:
     )
 
 
+def apply_corrections(recorded: str, chapter: Chapter) -> str:
+    """Return a release's transcript with today's results in place of its wrong ones."""
+    for correction in chapter.corrections:
+        assert correction.subject in {change.subject for change in CORRECTIONS}
+        assert recorded.count(correction.before) == 1, correction
+        recorded = recorded.replace(correction.before, correction.after)
+    return recorded
+
+
 def without_added_fields(transcript: str, recorded: str) -> list[str]:
     """Return a transcript's lines. A JSON object that has only gained fields counts as recorded."""
     lines = transcript.splitlines()
     for index, (line, old) in enumerate(zip(lines, recorded.splitlines(), strict=False)):
         is_json = line.startswith('    {"') and old.startswith('    {"')
-        if is_json and has_fields(json.loads(line), json.loads(old)):
+        if is_json and line != old and has_fields(json.loads(line), json.loads(old)):
             lines[index] = old
     return lines
 
@@ -57,26 +69,30 @@ def has_fields(now: Any, before: Any) -> bool:
 @pytest.mark.parametrize("version", RELEASES)
 def test_every_block_is_run_or_has_a_reason(version: str, tmp_path: Path) -> None:
     blocks = read_blocks(unpack_release(RELEASES[version], version, tmp_path))
-    known = {step.source for step in STEPS[version]}.union(*LEFT_OUT[version].values())
+    chapters = [chapter for chapter in CHAPTERS.values() if chapter.version == version]
+    run = {step.source for chapter in chapters for step in chapter.steps}
+    left_out = set().union(*LEFT_OUT[version].values())
 
-    assert [block for block in blocks if known.isdisjoint((block, block[0]))] == []
+    assert [block for block in blocks if (run | left_out).isdisjoint((block, block[0]))] == []
+    assert run & left_out == set()
 
 
 @needs_hosts
 @pytest.mark.timeout(600)  # a whole manual
-@pytest.mark.parametrize("version", RELEASES)
-def test_examples_give_the_results_of_their_release(version: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("name", CHAPTERS)
+def test_examples_give_the_results_of_their_release(name: str, tmp_path: Path) -> None:
+    chapter, version = CHAPTERS[name], CHAPTERS[name].version
+    if chapter.has_registry and (REGISTRY is None or not CONFIGS):
+        pytest.skip("needs docker-registry and buildx")
     release = unpack_release(RELEASES[version], version, tmp_path)
-    with start_cluster(release) as hosts:
+    with start_cluster(release, chapter) as hosts:
         upgrade(hosts, version)
 
-        transcript = run_steps(
-            hosts, release, STEPS[version], write_command(ROOT, tmp_path / "bin")
-        )
+        transcript = run_steps(hosts, release, chapter.steps, write_command(ROOT, tmp_path / "bin"))
 
         errors = (shell.home(hosts[0]) / "errors.log").read_text()
-        recorded = (TRANSCRIPTS / f"{version}.txt").read_text()
+        recorded = apply_corrections((TRANSCRIPTS / f"{name}.txt").read_text(), chapter)
         assert without_added_fields(transcript, recorded) == recorded.splitlines(), errors
-        # The steps end with a cluster that the second host has restored from a backup.
+        # Most chapters end with a cluster that the second host has restored from a backup.
         level = hosts[1].skep("compatibility", "show", "-q").strip()
         assert level == ("0.3.0" if version == "0.3.0" else "0.2.0")

@@ -59,7 +59,9 @@ def build_record(
         (own if _is_own(change, request, owned, name) else others).append(change)
     if own and own[0].name and not (known.name or owned.name):
         name, owned = own[0].name, OwnedObject(stack, own[0].id)
-    details = list_details(operation, known.exchange) | summarize_changes(own, others, stack)
+    # The changes come last, because scripts match the start of the column DETAILS.
+    details = list_details(operation, known.exchange) | known.details
+    details |= summarize_changes(own, others, stack)
     return AuditRecord(
         ID=known.request_id,
         Time=format_time(time_ns),
