@@ -305,6 +305,22 @@ CORRECTIONS: Final = (
         "checks' output",
     ),
     _for_all_levels(
+        "the details of a write in `skep audit`",
+        "hold only the request's values",
+        "continue with what has changed",
+    ),
+    _for_all_levels(
+        "the `Object` of an audit record",
+        "is the id by which a request names a node or a plugin, and is empty for a refused "
+        "list of one object",
+        "is the name, with the id in `ObjectID`",
+    ),
+    _for_all_levels(
+        "a service's message in a stack's deploy or status",
+        "says `revision 2` of a rollout, and does not count old tasks",
+        "says `revision 2 of the service`, and counts the tasks that still run as before",
+    ),
+    _for_all_levels(
         "`skep stack plan` during a deploy", "exits with 0", "exits with 1, as a deploy is refused"
     ),
     _for_all_levels(
