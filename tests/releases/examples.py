@@ -259,8 +259,10 @@ CHAPTERS: Mapping[str, Chapter] = {
     "0.1.0": Chapter("0.1.0", _FIRST),
     "0.2.0": Chapter("0.2.0", _SECOND),
     "0.3.0": Chapter("0.3.0", _THIRD),
-    "0.3.0-access": Chapter("0.3.0", access.STEPS, has_tls=True, has_registry=True),
-    "0.3.0-deploys": Chapter("0.3.0", deploys.STEPS),
+    "0.3.0-access": Chapter(
+        "0.3.0", access.STEPS, has_tls=True, has_registry=True, corrections=access.CORRECTIONS
+    ),
+    "0.3.0-deploys": Chapter("0.3.0", deploys.STEPS, corrections=deploys.CORRECTIONS),
     "0.3.0-objects": Chapter("0.3.0", objects.STEPS, heartbeat="15s"),
     "0.3.0-remote": Chapter("0.3.0", remote.STEPS, has_tls=True, has_registry=True),
     "0.3.0-setup": Chapter("0.3.0", setup.STEPS, has_registry=True),

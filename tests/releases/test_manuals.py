@@ -43,7 +43,7 @@ def apply_corrections(recorded: str, chapter: Chapter) -> str:
     """Return a release's transcript with today's results in place of its wrong ones."""
     for correction in chapter.corrections:
         assert correction.subject in {change.subject for change in CORRECTIONS}
-        assert recorded.count(correction.before) == 1, correction
+        assert recorded.count(correction.before) == correction.count, correction
         recorded = recorded.replace(correction.before, correction.after)
     return recorded
 

@@ -87,6 +87,7 @@ class Correction:
     subject: str
     before: str
     after: str
+    count: int = 1
 
 
 REMOVE_SERVICES = Step("docker service rm $(docker service ls -q)")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from tests.releases.transcript import Step
+from tests.releases.transcript import Correction, Step
 
 _SHORT_IDS = r"\b[0-9a-f]{12}\b|(?<=\.\d\.)[0-9a-z]{12}\b"
 _NODE = {"skep.example.com": "$MANAGER"}
@@ -115,3 +115,23 @@ STEPS: Sequence[Step] = (
     """, setup=_ALICE_ON_WORKER, output="docker too", is_sorted=True),
     Step("skep audit --user alice --kind image --kind build --kind volume", varying=_SHORT_IDS),
 )  # fmt: skip
+
+_DETAILS = "the details of a write in `skep audit`"
+_OBJECT = "the `Object` of an audit record"
+_WEB = "service shop_web shop succeeded image=busybox:latest replicas=2"
+CORRECTIONS: Sequence[Correction] = (
+    Correction(_DETAILS, "Login method=token", "Login method=token changed=['-credential alice']"),
+    Correction(
+        _DETAILS,
+        f"create {_WEB}",
+        f"create {_WEB} references_added=[network:shop_default port:8000/tcp secret:shop_password]"
+        " revision=1",
+    ),
+    Correction(
+        _DETAILS,
+        f"update {_WEB}",
+        f"update {_WEB} changed=[TaskTemplate.ContainerSpec.Env.VERSION] revision=2",
+    ),
+    Correction(_OBJECT, "update node ID", "update node host1", count=2),
+    Correction(_OBJECT, "NodeUpdate ID", "NodeUpdate host1"),
+)

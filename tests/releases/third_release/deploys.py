@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from tests.releases.transcript import CREATE, REMOVE_SERVICES, Step
+from tests.releases.transcript import CREATE, REMOVE_SERVICES, Correction, Step
 
 _STATE = "{{.Strategy}} {{.State}} {{.Step}} {{.Share}} {{.StableTasks}} {{.NewTasks}}"
 _SHOW_IMAGES = Step("docker service ls --format '{{.Name}} {{.Image}}'")
@@ -123,3 +123,11 @@ STEPS: Sequence[Step] = (
     Step(("rollouts.md", 16)),
     Step("docker service inspect -f '{{json .Spec.Labels}}' web"),
 )  # fmt: skip
+
+CORRECTIONS: Sequence[Correction] = (
+    Correction(
+        "a service's message in a stack's deploy or status",
+        "blog_web: step 1/2 (25 %), 25 % of traffic is on revision 2:",
+        "blog_web: step 1/2 (25 %), 25 % of traffic is on revision 2 of the service:",
+    ),
+)
