@@ -69,7 +69,10 @@ class Harness:
             raise self.errors[node_id]
         query = parse_qs(request.query.decode())
         after_ns, execs = int(query["after"][0]), query["execs"] == ["True"]
-        return NodeStream(stream_batches(self.buses[node_id], CLOCK, after_ns, include_execs=execs))
+        bus = self.buses[node_id]
+        return NodeStream(
+            stream_batches(bus, CLOCK, after_ns, include_execs=execs, check=UNRESTRICTED)
+        )
 
     async def read_barrier(self) -> None:
         if "leader" in self.errors:
