@@ -53,7 +53,7 @@ class AddressAllocator:
 
     def __init__(self, networks: Iterable[Network] = ()) -> None:
         self._networks: dict[str, tuple[Network, list[_Pool]]] = {}
-        self._owned: dict[str, Attachments] = {}
+        self._owned: dict[str, dict[str, Sequence[str]]] = {}
         for network in networks:
             self.add_network(network)
 
@@ -86,7 +86,10 @@ class AddressAllocator:
             else _allocate_next(network, pools, version)
             for version in _ip_versions(pools)
         ]
-        self.reserve(owner, {**attachments, network_id: addresses})
+        # Not `reserve`, which goes through all of an owner's networks: a gateway has thousands.
+        self._owned.setdefault(owner, {})[network_id] = tuple(addresses)
+        for pool, number in self._find_pools(network_id, addresses):
+            pool.reserve(number, owner)
         return addresses
 
     def reserve(self, owner: str, attachments: Attachments) -> None:

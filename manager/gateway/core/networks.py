@@ -98,12 +98,9 @@ class GatewayNetworks:
             self._required[service.id] = current
         if current == previous:
             return False
-        before = set(self._all_node_networks), set(self._client_node_networks)
-        self._all_node_networks.update(current.all_nodes)
-        self._all_node_networks -= Counter(previous.all_nodes)
-        self._client_node_networks.update(current.client_nodes)
-        self._client_node_networks -= Counter(previous.client_nodes)
-        return before != (set(self._all_node_networks), set(self._client_node_networks))
+        has_changed = _recount(self._all_node_networks, previous.all_nodes, current.all_nodes)
+        clients = self._client_node_networks
+        return _recount(clients, previous.client_nodes, current.client_nodes) or has_changed
 
     def service_networks(self, service_id: str) -> frozenset[str]:
         """Return the networks on which a service needs gateways."""
@@ -141,3 +138,14 @@ class GatewayNetworks:
             all_nodes.add(self._ingress_id)
         vip_networks = {vip.NetworkID for vip in service.endpoint.VirtualIPs} - {self._ingress_id}
         return _RequiredNetworks(frozenset(all_nodes - {""}), frozenset(vip_networks))
+
+
+def _recount(counts: Counter[str], old: frozenset[str], new: frozenset[str]) -> bool:
+    """Move a service's references; return whether a network got its first or lost its last."""
+    added, removed = new - old, old - new
+    counts.update(added)
+    counts.subtract(removed)
+    unused = [network_id for network_id in removed if not counts[network_id]]
+    for network_id in unused:
+        del counts[network_id]
+    return bool(unused) or any(counts[network_id] == 1 for network_id in added)

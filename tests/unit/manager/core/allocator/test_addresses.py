@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import cProfile
+import pstats
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from api.addresses import AddressTaken
 from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
@@ -76,3 +80,16 @@ def test_requested_address_is_allocated_only_once() -> None:
             addresses.allocate("b", "n", [taken])
     addresses.release("a")
     assert addresses.allocate("b", "n", ["10.0.1.77"]) == ["10.0.1.77/24"]
+
+
+def test_allocation_costs_the_same_however_many_networks_the_owner_has() -> None:
+    addresses = AddressAllocator(replace(network("10.0.1.0/29"), id=str(n)) for n in range(100))
+
+    def count_calls(network_id: int) -> int:
+        with cProfile.Profile() as profile:
+            addresses.allocate("gateway", str(network_id))
+        return pstats.Stats(profile).total_calls
+
+    counts = [count_calls(network_id) for network_id in range(100)]
+
+    assert counts[-1] == counts[1]
