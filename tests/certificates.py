@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 import subprocess
 from pathlib import Path
 
@@ -32,3 +33,12 @@ def make_certificates(directory: Path, address: str = "127.0.0.1") -> Path:
                 f"{issuer}-key.pem", "-CAcreateserial", "-out", f"{name}.pem",
                 "-extfile", extensions)  # fmt: skip
     return directory
+
+
+def create_context(
+    ca: Path | str, purpose: ssl.Purpose = ssl.Purpose.SERVER_AUTH
+) -> ssl.SSLContext:
+    """Return a context that trusts a CA from here. Like many, it lacks the key usage extension."""
+    context = ssl.create_default_context(purpose, cafile=ca)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context

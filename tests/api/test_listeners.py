@@ -28,7 +28,7 @@ from api.http.server import ApiServer
 from api.http.server_tls import TlsFiles
 from tests.api.sample import Sample
 from tests.api.served import parse_reply
-from tests.certificates import make_certificates
+from tests.certificates import create_context, make_certificates
 
 _needs_openssl = pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl")
 
@@ -172,7 +172,7 @@ def _access(certificates: Path, *, verify: bool) -> ListenerAccess:
 
 @_needs_openssl
 async def test_client_with_a_certificate_is_served_over_tls(certificates: Path) -> None:
-    context = ssl.create_default_context(cafile=certificates / "ca.pem")
+    context = create_context(certificates / "ca.pem")
     context.load_cert_chain(certificates / "client.pem", certificates / "client-key.pem")
 
     access = _access(certificates, verify=True)
@@ -185,7 +185,7 @@ async def test_client_with_a_certificate_is_served_over_tls(certificates: Path) 
 async def test_body_is_detached_only_without_tls(
     certificates: Path, has_tls: bool, remaining_bytes: int | None
 ) -> None:
-    context = ssl.create_default_context(cafile=certificates / "ca.pem") if has_tls else None
+    context = create_context(certificates / "ca.pem") if has_tls else None
     access = _access(certificates, verify=False) if has_tls else ListenerAccess()
     head = "POST /detach HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 100"
 
@@ -201,7 +201,7 @@ async def test_body_is_detached_only_without_tls(
 @_needs_openssl
 async def test_client_of_intermediate_ca_is_served(certificates: Path) -> None:
     """As in Docker, `tlscacert` may hold only the intermediate CA."""
-    context = ssl.create_default_context(cafile=certificates / "ca.pem")
+    context = create_context(certificates / "ca.pem")
     context.load_cert_chain(certificates / "below.pem", certificates / "below-key.pem")
     access = _access(certificates, verify=True)
     assert access.tls is not None
@@ -213,7 +213,7 @@ async def test_client_of_intermediate_ca_is_served(certificates: Path) -> None:
 
 @_needs_openssl
 async def test_client_without_certificate_is_rejected(certificates: Path) -> None:
-    context = ssl.create_default_context(cafile=certificates / "ca.pem")
+    context = create_context(certificates / "ca.pem")
 
     access = _access(certificates, verify=True)
     async with _served([TcpAddress("127.0.0.1", 0)], access) as port:

@@ -327,9 +327,10 @@ async def test_unknown_clients_displace_only_each_other(open_port, monkeypatch) 
             await get(connections[-1])
         user, oldest, *others = connections
 
+        assert [(await get(kept))["status"] for kept in (user, *others)] == [200, 401, 401]
+        # Last: with Python 3.13, OpenSSL's error can reach the next connection of its thread.
         with pytest.raises(REFUSED):
             await get(oldest)
-        assert [(await get(kept))["status"] for kept in (user, *others)] == [200, 401, 401]
 
 
 async def test_body_that_arrives_after_a_revocation_is_refused(open_port) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import shutil
 import socket
-import ssl
 from collections.abc import Callable
 from pathlib import Path
 
@@ -16,7 +15,7 @@ from api.http.listeners import Address, ListenerAccess, TcpAddress, UnixAddress,
 from api.http.server import ApiServer
 from api.http.server_tls import TlsFiles
 from tests.api.sample import UNREAD_INPUT_RESPONSE, Sample
-from tests.certificates import make_certificates
+from tests.certificates import create_context, make_certificates
 
 _INPUT = bytes(4 << 20)
 _REQUEST = b"POST /ignore-input HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
@@ -42,7 +41,7 @@ def _tls(directory: Path) -> tuple[Address, ListenerAccess, Connect]:
         certificates / "ca.pem",
         verify=False,
     )
-    context = ssl.create_default_context(cafile=str(certificates / "ca.pem"))
+    context = create_context(str(certificates / "ca.pem"))
     wrap = context.wrap_socket
     return (
         TcpAddress("127.0.0.1", 0),

@@ -22,7 +22,7 @@ from engine.core.logs import journald
 from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.core.logs.log_source import LogSource
-from tests.certificates import make_certificates
+from tests.certificates import create_context, make_certificates
 from tests.integration.node.node import wait_until
 
 JOURNALD = Path("/lib/systemd/systemd-journald")
@@ -116,7 +116,7 @@ async def test_tls_verifies_server_and_presents_client_certificate(
 ) -> None:
     """Without its CA the server is rejected, unless verification is off."""
     keys = make_certificates(tmp_path)
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=keys / "ca.pem")
+    context = create_context(keys / "ca.pem", ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(keys / "server.pem", keys / "server-key.pem")
     context.verify_mode = ssl.CERT_REQUIRED
     received: asyncio.Queue[bytes] = asyncio.Queue()

@@ -16,7 +16,7 @@ from api.references import parse_normalized
 from engine.settings import LiveSettings, Settings
 from registry.core.errors import RegistryUnreachable
 from registry.lazy import LazyRegistry
-from tests.certificates import make_certificates
+from tests.certificates import create_context, make_certificates
 
 MANIFEST = b'{"schemaVersion":2}'
 
@@ -56,7 +56,7 @@ async def serve(context: ssl.SSLContext) -> AsyncIterator[str]:
 @pytest_asyncio.fixture
 async def host(keys: Path) -> AsyncIterator[str]:
     """Yield a registry that requires a client certificate from the CA."""
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=keys / "ca.pem")
+    context = create_context(keys / "ca.pem", ssl.Purpose.CLIENT_AUTH)
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_cert_chain(keys / "server.pem", keys / "server-key.pem")
     async with serve(context) as address:

@@ -19,6 +19,7 @@ class Cluster:
     def __init__(self, address: str, certificates: Path) -> None:
         self._address = address
         self._context = ssl.create_default_context(cafile=str(certificates / "ca.pem"))
+        self._context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # many CAs have no key usage
         self._context.load_cert_chain(certificates / "cert.pem", certificates / "key.pem")
 
     @contextmanager

@@ -79,6 +79,7 @@ def _patch(secret: str, values: Mapping[str, str], account: Path) -> None:
     token = (account / "token").read_text().strip()  # it is replaced every hour
     data = {name: base64.b64encode(text.encode()).decode() for name, text in values.items()}
     context = ssl.create_default_context(cafile=str(account / "ca.crt"))
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # many CAs have no key usage
     connection = http.client.HTTPSConnection(host, int(port), timeout=_TIMEOUT_S, context=context)
     try:
         connection.request(

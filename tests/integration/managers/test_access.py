@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -31,7 +30,7 @@ from process.tasks import race
 from tests.api.served import Client, Reply, serve
 from tests.api.test_manager_proxy import SERVING, find_digest, wait_for_status
 from tests.api.test_manager_shortcut import read_response
-from tests.certificates import make_certificates
+from tests.certificates import create_context, make_certificates
 from tests.fakes.access import FakeAuditLog, local_user
 from tests.integration.cluster.releases import SECOND_RELEASE, unpack_release
 from tests.integration.managers.conftest import MakeManager
@@ -212,7 +211,7 @@ async def test_standalone_manager_checks_each_listener(
 ) -> None:
     files, port, health_port = make_manager(), free_port(), free_port()
     pem = make_certificates(tmp_path)
-    context = ssl.create_default_context(cafile=pem / "ca.pem")
+    context = create_context(pem / "ca.pem")
     context.load_cert_chain(pem / "client.pem", pem / "client-key.pem")
     holder = Principal(PrincipalKind.CERTIFICATE, "client", address="127.0.0.1")
     anonymous = Principal(PrincipalKind.ANONYMOUS, "127.0.0.1", address="127.0.0.1")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import socket
-import ssl
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
@@ -13,6 +12,7 @@ import pytest
 
 from api.access.failures import BURST
 from tests.browser import CHROMIUM, launch_chromium
+from tests.certificates import create_context
 from tests.hosted_dashboard import PageClient
 from tests.integration.managers.process import wait_until
 from tests.integration.managers.test_logins import POLICY, Site, create_site
@@ -77,7 +77,7 @@ def corp(site: Site) -> Iterator[PersonProvider]:
 
 def open_page(site: Site, source: str = "127.0.0.1") -> PageClient:
     connect = partial(socket.create_connection, ("127.0.0.1", site.port), 60, (source, 0))
-    context = ssl.create_default_context(cafile=site.directory / "ca.pem")
+    context = create_context(site.directory / "ca.pem")
     return PageClient(get_host(site), connect, context)
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.certificates import make_certificates
+from tests.certificates import create_context, make_certificates
 from tests.integration.managers.conftest import MakeManager, is_settled
 from tests.integration.managers.process import ManagerProcess, wait_until
 from tests.ports import free_port
@@ -264,7 +264,7 @@ def test_docker_api_requires_a_client_certificate(manager: ManagerProcess, tmp_p
         *("--tlscacert", str(files / "ca.pem")),
     )
     assert startup["ready"]
-    context = ssl.create_default_context(cafile=files / "ca.pem")
+    context = create_context(files / "ca.pem")
 
     with pytest.raises((ssl.SSLError, ConnectionError, http.client.HTTPException)):
         _tls_get(port, context, "/info")

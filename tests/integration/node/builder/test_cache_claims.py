@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from api.access.unrestricted import UNRESTRICTED
 from api.references import parse_normalized
 from engine.builder.cache.core.manifest import ExportedStep, create_cache_config
 from engine.builder.cache.directories import CacheDirectories
@@ -38,7 +39,7 @@ async def import_with_id(root: Path, layer_id: str, *, is_scoped: bool) -> Simpl
         cache=LayerCache(harness.records, images.store),
         cache_dirs=CacheDirectories(harness.records, StepMounts(root), images.clock),
         partitions=None,
-        access=object() if is_scoped else None,
+        access=object() if is_scoped else UNRESTRICTED,
     )
     step = ExportedStep(
         id=layer_id, keys=["key"], sources=[[digest_of(FOREIGN)]], diff_id=digest_of(OWN)

@@ -16,7 +16,7 @@ from msgspec import Struct
 from api.plugins.client import PluginClient
 from api.plugins.discovery import PluginDirectories, PluginError
 from api.trust import allow_partial_chain
-from tests.certificates import make_certificates
+from tests.certificates import create_context, make_certificates
 from tests.secret_plugin import run_plugin
 
 
@@ -116,7 +116,7 @@ async def test_plugin_on_a_tcp_port_is_called(tmp_path: Path) -> None:
 
 async def test_certificate_of_a_plugin_is_verified(tmp_path: Path) -> None:
     ca = str(make_certificates(tmp_path) / "ca.pem")
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=ca)
+    context = create_context(ca, ssl.Purpose.CLIENT_AUTH)
     allow_partial_chain(context)
     context.load_cert_chain(tmp_path / "server.pem", tmp_path / "server-key.pem")
     context.verify_mode = ssl.CERT_REQUIRED
