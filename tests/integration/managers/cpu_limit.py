@@ -13,7 +13,11 @@ _PERIOD_US = 100_000
 
 @contextmanager
 def limit_cpu(pid: int, cores: float) -> Iterator[None]:
-    """Limit a process's CPU time while the block runs."""
+    """Limit a process's CPU time while the block runs.
+
+    It also gets the highest weight, so that other tests do not take from that time. If its threads
+    waited for a processor, they would need several periods to pass the interpreter on.
+    """
     is_v2 = (_ROOT / "cgroup.controllers").exists()
     parent = _ROOT if is_v2 else _ROOT / "cpu"
     cgroup = parent / f"skep-limit-{os.getpid()}-{pid}"
@@ -23,9 +27,11 @@ def limit_cpu(pid: int, cores: float) -> Iterator[None]:
         if is_v2:
             (parent / "cgroup.subtree_control").write_text("+cpu")
             (cgroup / "cpu.max").write_text(f"{quota_us} {_PERIOD_US}")
+            (cgroup / "cpu.weight").write_text("10000")
         else:
             (cgroup / "cpu.cfs_period_us").write_text(str(_PERIOD_US))
             (cgroup / "cpu.cfs_quota_us").write_text(str(quota_us))
+            (cgroup / "cpu.shares").write_text("102400")
         (cgroup / "cgroup.procs").write_text(str(pid))
         yield
     finally:
