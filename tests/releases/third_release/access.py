@@ -118,6 +118,7 @@ STEPS: Sequence[Step] = (
 
 _DETAILS = "the details of a write in `skep audit`"
 _OBJECT = "the `Object` of an audit record"
+_HIDDEN = "a user without `reveal` or `logs`"
 _WEB = "service shop_web shop succeeded image=busybox:latest replicas=2"
 CORRECTIONS: Sequence[Correction] = (
     Correction(_DETAILS, "Login method=token", "Login method=token changed=['-credential alice']"),
@@ -134,4 +135,6 @@ CORRECTIONS: Sequence[Correction] = (
     ),
     Correction(_OBJECT, "update node ID", "update node host1", count=2),
     Correction(_OBJECT, "NodeUpdate ID", "NodeUpdate host1"),
+    Correction(_HIDDEN, '["PATH=/bin","IMAGE=web:1"]', '["PATH=(hidden)","IMAGE=(hidden)"]'),
+    Correction(_HIDDEN, "sort -u\n    httpd -f -h /tmp", "sort -u\n    (hidden)"),
 )
