@@ -63,6 +63,7 @@ if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     need docker-compose has docker-compose
     need iptables has iptables
     need git has git
+    need xz-utils has xz
     need strace has strace
     need prometheus has prometheus
     need pebble has pebble

@@ -276,7 +276,7 @@ def test_inspect_shows_masked_paths_and_null_for_unset_limits(daemon: Node) -> N
 
 def test_oom_of_a_child_is_reported_while_the_container_runs(daemon: Node) -> None:
     script = "tail /dev/zero; sleep 600"
-    daemon.docker("run", "-d", "--name", "tight", "-m", "10m", "--memory-swap", "10m", "busybox",
+    daemon.docker("run", "-d", "--name", "tight", "-m", "32m", "--memory-swap", "32m", "busybox",
                   "sh", "-c", script)  # fmt: skip
 
     def get_state() -> str:
