@@ -7,6 +7,7 @@ import pytest
 
 from tests.docker_plugins import needs_plugins
 from tests.formats.second_release import buildx
+from tests.integration.cluster.docker_cli import needs_docker_cli
 from tests.integration.cluster.lan_registry import run_lan_registry
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
 from tests.integration.node.registry import BINARY
@@ -45,6 +46,7 @@ def test_built_image_is_run_saved_and_removed_by_digest(swarm, registry):
     assert "Untagged: app:1" in run(swarm[0], commands)
 
 
+@needs_docker_cli(28)
 def test_platforms_share_a_name_and_containers_show_their_manifest(swarm, registry):
     host, name = swarm[0], f"{registry.host}/base:1"
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 from contextlib import suppress
 from pathlib import Path
@@ -15,11 +16,11 @@ from tests.manual.pages import ROOT, example
 pytestmark = needs_hosts
 
 
-def read_until(terminal: int, text: str | None) -> str:
-    """Read the terminal until it shows a text, or to its end."""
+def read_until(terminal: int, pattern: str | None) -> str:
+    """Read the terminal until it shows a pattern, or to its end."""
     output = ""
     with suppress(OSError):  # a closed terminal gives EIO
-        while text is None or text not in output:
+        while pattern is None or not re.search(pattern, output):
             output += os.read(terminal, 4096).decode(errors="replace")
     return output
 
@@ -35,7 +36,7 @@ def test_first_container_has_a_shell(tmp_path: Path) -> None:
     )  # fmt: skip
     os.close(other_end)
     try:
-        output = read_until(terminal, "/ # ")
+        output = read_until(terminal, "[/~] # ")  # newer versions of busybox shorten the home
         assert "Hello from container" in output
         os.write(terminal, b"echo sum=$((20 + 22)); exit\n")
         output += read_until(terminal, None)
