@@ -7,7 +7,7 @@ TESTS ?= tests
 # Three on two cores: tests wait for other processes a third of their time.
 WORKERS ?= 3
 SPREAD = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
-WITH_DOCKER = docker=$$(packaging/docker_cli.sh) && export PATH="$$(dirname "$$docker"):$$PATH";
+WITH_DOCKER = docker=$$(packaging/docker_cli.sh 26) && export PATH="$$(dirname "$$docker"):$$PATH";
 RUN_TESTS = $(WITH_DOCKER) timeout --foreground -s INT -k 60 5100 $(BIN)/pytest $(SPREAD) $(PYTEST_FLAGS) \
 	--strict-skips --file-durations=build/test-durations.txt --junit-xml=build/test-results.xml
 NPM_RUN = npm --prefix dashboard/web --no-update-notifier run

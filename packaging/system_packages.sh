@@ -64,6 +64,7 @@ if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     need iptables has iptables
     need git has git
     need xz-utils has xz
+    need libatomic1 has_library libatomic.so.1 # for Playwright
     need strace has strace
     need prometheus has prometheus
     need pebble has pebble
