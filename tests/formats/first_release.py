@@ -59,7 +59,10 @@ def _inspect_kind(
 ) -> dict[str, dict[str, Any]]:
     list_commands = {"container": ("ps", "-aq", "--no-trunc"), "image": ("image", "ls", "-q")}
     refs = host.docker(*list_commands.get(kind, (kind, "ls", "-q"))).stdout.split()
-    objects = json.loads(host.docker(kind, "inspect", *refs).stdout) if refs else []
+    if kind == "image":  # older docker commands ask for a version that has more fields
+        objects = [host.get(f"/v1.50/images/{ref}/json") for ref in refs]
+    else:
+        objects = json.loads(host.docker(kind, "inspect", *refs).stdout) if refs else []
     return {
         str(item.get("Id") or item.get("ID") or item["Name"]): {key: item[key] for key in fields}
         for item in objects
