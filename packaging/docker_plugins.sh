@@ -7,16 +7,16 @@ cd "$(dirname "$0")/.."
 
 suites=(trixie sid) # an old client and a new one
 plugins=$PWD/build/docker-plugins
-found=1
 
 for suite in "${suites[@]}"; do
     if [ ! -d "$plugins/$suite/cli-plugins" ]; then
-        packaging/take_packages.sh "$suite" "$plugins/$suite.new" docker-buildx docker-compose || continue
+        packaging/take_packages.sh "$suite" "$plugins/$suite.new" docker-buildx docker-compose || {
+            echo "The plugins of Debian $suite cannot be downloaded." >&2
+            exit 1
+        }
         mkdir -p "$plugins/$suite"
         mv "$plugins/$suite.new/usr/libexec/docker/cli-plugins" "$plugins/$suite/cli-plugins"
         rm -rf "$plugins/$suite.new"
     fi
     echo "$plugins/$suite"
-    found=0
 done
-exit $found

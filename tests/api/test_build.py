@@ -68,7 +68,8 @@ class FakeUploads:
     def _unpack(self, content: bytes) -> None:
         try:
             with tarfile.open(fileobj=io.BytesIO(content)) as tar:
-                tar.extractall(self.root / "files", filter="data")
+                tar.extraction_filter = getattr(tarfile, "data_filter", None)  # not in Debian 12
+                tar.extractall(self.root / "files")
         except tarfile.ReadError as error:
             raise InvalidArgument("no tar") from error
 

@@ -122,7 +122,8 @@ async def test_archive_repacked_as_a_sparse_tar_loads(
     layer = make_layer([ImageFile("hole", bytes(4 << 20)), ImageFile("end", b"x")])
     members = tmp_path / "members"
     with tarfile.open(fileobj=io.BytesIO(make_archive("a:1", layers=(BASE, layer)))) as tar:
-        tar.extractall(members, filter="data")
+        tar.extraction_filter = getattr(tarfile, "data_filter", None)  # not in Debian 12
+        tar.extractall(members)
     for path in members.rglob("layer.tar"):
         _dig_holes(path)
     command = ["tar", "-C", members, "--sparse", f"--format={form}", "-c", "."]
