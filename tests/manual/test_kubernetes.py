@@ -41,17 +41,18 @@ def test_three_managers_run_without_an_engine(tmp_path) -> None:
             command = example("kubernetes.md", "manager", replacements)
             processes.append(shell.start(host, f"exec >log 2>&1; {command}"))
 
-        def get_json(path: str) -> Any:
-            return json.loads(shell.run(hosts[0], f"{_CURL}{path} || echo []"))
+        def get_json(path: str, number: int = 0) -> Any:
+            return json.loads(shell.run(hosts[number], f"{_CURL}{path} || echo []"))
+
+        def lists_three_managers(number: int) -> bool:
+            nodes = get_json("/nodes", number)
+            return [bool(node.get("ManagerStatus")) for node in nodes] == [True] * 3
 
         wait_until(lambda: bool(get_json("/swarm")), "the first manager", 60)
         token.write_text(get_json("/swarm")["JoinTokens"]["Manager"] + "\n")
 
-        wait_until(
-            lambda: [bool(node.get("ManagerStatus")) for node in get_json("/nodes")] == [True] * 3,
-            "three managers",
-            60,
-        )
+        # A manager is listed by the others before it opens its own port.
+        wait_until(lambda: all(map(lists_three_managers, range(3))), "three managers", 60)
 
         policy = example("kubernetes.md", "policy", {"skep-client": "client"})
         (shell.home(hosts[1]) / "access.yaml").write_text(policy)
