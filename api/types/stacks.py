@@ -7,6 +7,7 @@ from enum import StrEnum
 from msgspec import Struct, field
 
 from api.types.configs import ConfigSpec
+from api.types.hazards import Hazard
 from api.types.networks import NetworkCreateRequest
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
@@ -22,6 +23,15 @@ DEFAULT_DEADLINE_NS = 600 * 10**9
 
 ABORTED_BY = "aborted by "
 """The start of a revision's reason if a user rolled back its deploy. The user's name follows."""
+
+
+class StackDefaults(StrEnum):
+    """The release whose defaults a stack has. A stack keeps those that it was created with."""
+
+    V0_3 = "0.3.0"
+    """Swarm's behaviour. A stack that `docker stack deploy` has created has it too."""
+    V0_4 = "0.4.0"
+    """Compose's behaviour, such as volumes that stay with their services."""
 
 
 class StackSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -50,6 +60,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     their stored credentials.
     Deadline: nanoseconds without progress after which the deploy is rolled back.
     PlanID: deploy only if the changes are still those of this plan.
+    Defaults: switch the stack to these defaults. Without it, a new stack gets the newest.
     """
 
     Spec: StackSpec
@@ -57,6 +68,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     RegistryAuth: dict[str, str] = field(default_factory=dict)
     Deadline: int = DEFAULT_DEADLINE_NS
     PlanID: str = ""
+    Defaults: StackDefaults | None = None
 
 
 class StackRollbackRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -109,6 +121,7 @@ class StackPlan(Struct, frozen=True, kw_only=True):
     Changes: list[StackChange]
     Warnings: list[str]
     Errors: list[str]
+    Hazards: list[Hazard] = field(default_factory=list)
 
 
 class StackDeployResponse(Struct, frozen=True, kw_only=True):
@@ -122,6 +135,7 @@ class StackDeployResponse(Struct, frozen=True, kw_only=True):
     IsAborted: bool = False
     Changes: list[StackChange] = field(default_factory=list)
     Warnings: list[str] = field(default_factory=list)
+    Hazards: list[Hazard] = field(default_factory=list)
 
 
 class DeployState(StrEnum):
@@ -198,3 +212,4 @@ class StackStatus(Struct, frozen=True, kw_only=True):
     Name: str
     Revision: StackHistoryEntry | None
     Services: list[StackServiceStatus]
+    Defaults: StackDefaults = StackDefaults.V0_3

@@ -12,6 +12,7 @@ from api.errors import InvalidArgument, SkepError
 from api.types.stacks import (
     DEFAULT_DEADLINE_NS,
     DeployState,
+    StackDefaults,
     StackDeployRequest,
     StackDeployResponse,
     StackPlan,
@@ -48,6 +49,13 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="use the credentials of `docker login`, and send them to the nodes",
     )
+    parser.add_argument(
+        "--defaults",
+        type=StackDefaults,
+        choices=[*StackDefaults],
+        help="switch the stack to the defaults of this release (default: a new stack gets the "
+        "newest, and another keeps its own)",
+    )
 
 
 def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
@@ -75,7 +83,9 @@ def _build_request(api: ApiClient, args: argparse.Namespace) -> StackDeployReque
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
     pinned = pin_images(api, stack, args.resolve_image, auth, partial(_advise_on_auth, args))
-    return StackDeployRequest(Spec=pinned, Prune=args.prune, RegistryAuth=auth)
+    return StackDeployRequest(
+        Spec=pinned, Prune=args.prune, RegistryAuth=auth, Defaults=args.defaults
+    )
 
 
 def _advise_on_auth(args: argparse.Namespace, image: str) -> str:

@@ -82,6 +82,7 @@ NODE_LOCAL_DRIVERS: Final = Feature(name="swarm networks other than overlays", s
 COMPATIBILITY_LEVELS: Final = Feature(
     name="compatibility levels", schema=4, routes=("/cluster/compatibility",)
 )
+STACK_DEFAULTS: Final = Feature(name="the stack defaults of 0.4.0", schema=4)
 _ROTATION_BY_SOURCE: Final = Feature(name="rotations without a file", schema=3)
 
 FEATURES: Final = (
@@ -199,6 +200,7 @@ FEATURES: Final = (
         is_used=policy.is_global_rollout,
     ),
     COMPATIBILITY_LEVELS,
+    STACK_DEFAULTS,
 )
 
 

@@ -10,11 +10,12 @@ from api.errors import Conflict
 from api.field_changes import diff_values
 from api.ids import new_object_id
 from api.types.cluster_networks import IPAMOptions, NetworkSpec
-from api.types.stacks import StackDeployRequest
+from api.types.stacks import StackDefaults, StackDeployRequest
 from manager.cluster.configs import CONFIG
 from manager.cluster.networks.create import add_network, parse_network_request
 from manager.cluster.secrets import SECRET
 from manager.core.compatibility import get_level
+from manager.core.features import STACK_DEFAULTS, FeatureUnavailable
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
 from manager.core.objects.secret import Secret
@@ -36,6 +37,9 @@ from manager.stacks.services import put_service, restore_service, with_newest_co
 def apply_spec(changeset: Changeset, request: StackDeployRequest) -> None:
     """Write the objects of a stack's spec. Objects that it lacks are only marked for pruning."""
     spec = request.Spec
+    if request.Defaults is StackDefaults.V0_4 and changeset.tx.schema < STACK_DEFAULTS.schema:
+        raise FeatureUnavailable(STACK_DEFAULTS)
+    changeset.defaults = request.Defaults or changeset.defaults
     for network in spec.Networks:
         with changeset.attempt("network", network.Name):
             labels = changeset.with_namespace(network.Labels)

@@ -7,10 +7,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from api.errors import SkepError, strip_rpc_prefix
-from api.types.stacks import NAMESPACE_LABEL, FieldChange, StackChange
+from api.types.hazards import Hazard, HazardKind
+from api.types.stacks import NAMESPACE_LABEL, FieldChange, StackChange, StackDefaults
 from manager.core.objects.stack import WatchedService
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.monitor import RolloutMonitor
+from manager.stacks.core.history import get_defaults
 
 
 def describe_fault(kind: str, name: str, error: SkepError) -> str:
@@ -25,6 +27,7 @@ class Changeset:
     watched:     the services to wait for.
     pruned_ids:  the objects to remove once the deploy has succeeded.
     admit:       judges the writes for one object, where no request's store does.
+    defaults:    those of the stack, which the changeset's revision stores.
     """
 
     tx: Transaction
@@ -38,6 +41,12 @@ class Changeset:
     created_ids: list[str] = field(default_factory=list)
     pruned_ids: list[str] = field(default_factory=list)
     admit: Callable[[], None] = lambda: None
+    hazards: list[Hazard] = field(default_factory=list)
+    defaults: StackDefaults = field(init=False)
+
+    def __post_init__(self) -> None:
+        # Before the first write, which makes a new stack look like one that Docker has created.
+        self.defaults = get_defaults(self.tx, self.stack)
 
     @contextmanager
     def attempt(self, kind: str, name: str) -> Iterator[None]:
@@ -65,6 +74,11 @@ class Changeset:
     def warn(self, kind: str, name: str, warnings: Iterable[str]) -> None:
         """Record the warnings about an object."""
         self.warnings += [f"{kind} {name}: {warning}" for warning in warnings if warning]
+
+    def list_hazards(self) -> list[Hazard]:
+        """Return each hazard once, the gravest kind first."""
+        kinds = [kind.value for kind in HazardKind]
+        return sorted(dict.fromkeys(self.hazards), key=lambda hazard: kinds.index(hazard.Kind))
 
     def watch(self, service_id: str) -> None:
         """Make the deploy wait for a service, as it is stored now."""

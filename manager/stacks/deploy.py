@@ -169,6 +169,7 @@ async def deploy_stack(
                 f"stack {stack} or its file has changed since plan {request.PlanID}: plan again"
             )
         response = _commit(changeset, baseline, _summarize(changeset.changes), request.Deadline)
+        response = replace(response, Hazards=plan.Hazards)
         return replace(response, Changes=plan.Changes) if plan_id == plan.ID else response
 
     return await env.store.update(change)
@@ -232,6 +233,7 @@ def _try_deploy(
         ],
         Warnings=[*dict.fromkeys(changeset.warnings)],
         Errors=changeset.faults,
+        Hazards=changeset.list_hazards(),
     )
 
 
@@ -271,7 +273,8 @@ def _commit(
     warnings = [*dict.fromkeys(changeset.warnings)]
     latest = find_latest(changeset.tx, changeset.stack)
     is_current = latest is find_matching(changeset.tx, changeset.stack, baseline)
-    if latest is not None and is_current and not changeset.changes and not changeset.watched:
+    is_unchanged = is_current and not changeset.changes and not changeset.watched
+    if latest is not None and is_unchanged and latest.defaults is changeset.defaults:
         return StackDeployResponse(Revision=latest.number, IsUnchanged=True, Warnings=warnings)
     revision = start_revision(changeset, baseline, summary, deadline_ns)
     return StackDeployResponse(

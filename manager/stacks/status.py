@@ -12,6 +12,7 @@ from api.errors import NotFound
 from api.types.stacks import (
     NAMESPACE_LABEL,
     DeployState,
+    StackDefaults,
     StackHistoryEntry,
     StackServiceStatus,
     StackStatus,
@@ -104,6 +105,7 @@ def _describe(
         Name=stack,
         Revision=None if revision is None else to_history_entry(revision),
         Services=[_describe_service(view, s, by_id.get(s.id), counts) for s in services.values()],
+        Defaults=StackDefaults.V0_3 if revision is None else revision.defaults,
     )
 
 

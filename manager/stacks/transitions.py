@@ -73,6 +73,7 @@ def start_revision(
         pruned_ids=changeset.pruned_ids,
         progress_ns=tx.now_ns,
         deadline_ns=deadline_ns,
+        defaults=changeset.defaults,
     )
     return add_revision(tx, revision)
 

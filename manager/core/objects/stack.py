@@ -7,7 +7,7 @@ from msgspec import Struct, field
 from api.types.access import Entitlement
 from api.types.cluster_networks import NetworkSpec
 from api.types.services import ServiceSpec
-from api.types.stacks import DeployState
+from api.types.stacks import DeployState, StackDefaults
 from manager.core.objects.meta import StoredObject
 
 
@@ -46,6 +46,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
 
     snapshot:  the stack as deployed; empty once the deploy has failed.
     errors:    the errors of the tasks that made the deploy fail.
+    defaults:  the stack's defaults from this revision on, whatever its result.
 
     The other fields are cleared when the deploy ends:
 
@@ -74,3 +75,4 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     progress_ns: int = 0
     deadline_ns: int = 0
     entitlements: list[Entitlement] | None = None
+    defaults: StackDefaults = StackDefaults.V0_3

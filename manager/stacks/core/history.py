@@ -7,7 +7,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.stacks import DeployState
+from api.types.stacks import DeployState, StackDefaults
+from manager.core.features import STACK_DEFAULTS
 from manager.core.objects.stack import StackRevision, StackSnapshot
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
@@ -27,6 +28,14 @@ def list_revisions(view: View | Transaction, stack: str) -> list[StackRevision]:
 def find_latest(view: View | Transaction, stack: str) -> StackRevision | None:
     """Return a stack's newest revision, whatever its result."""
     return next(reversed(list_revisions(view, stack)), None)
+
+
+def get_defaults(view: View | Transaction, stack: str) -> StackDefaults:
+    """Return a stack's defaults; for a stack that does not exist, those that it would get."""
+    if latest := find_latest(view, stack):
+        return latest.defaults
+    is_new = view.schema >= STACK_DEFAULTS.schema and not list_services(view, stack)
+    return StackDefaults.V0_4 if is_new else StackDefaults.V0_3
 
 
 def find_matching(

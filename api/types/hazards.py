@@ -1,0 +1,34 @@
+"""Hazards: the harm that a plan foresees in a deploy, a rollback or a drain."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct
+
+
+class HazardKind(StrEnum):
+    """The kinds of hazards, in the order in which a plan lists them."""
+
+    DATA = "data"
+    """A task would start without its data, or beside a second copy."""
+    CREDENTIAL = "credential"
+    DOWNTIME = "downtime"
+    REGISTRY = "registry"
+    """Nodes may be unable to pull an image."""
+    NODE = "node"
+    """A task needs something that its node may lack, such as the source of a bind mount."""
+
+
+class Hazard(Struct, frozen=True, kw_only=True):
+    """A harm that an operation may do, although it is not refused.
+
+    Kind: a `HazardKind`; text, so that a client can read the kinds of later releases.
+    Object: the kind and name of the object, as in `service shop_db`.
+    Remedy: the command to run, or the line to write, that avoids the harm.
+    """
+
+    Kind: str
+    Object: str
+    Message: str
+    Remedy: str
