@@ -27,6 +27,7 @@ from client.connection.api_client import ApiClient, ErrorResponse, api_path, con
 from client.credentials import find_registry_auth
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
+from client.output.hazards import print_hazards
 from client.output.terminal import print_error, print_lines, print_warning
 from client.waiting import is_transient, parse_seconds
 
@@ -73,7 +74,7 @@ def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
             flag, dest="detach", action=action, default=False, help=argparse.SUPPRESS
         )
     add_wait_flags(parser)
-    add_format_flags(parser, quiet_help="print only warnings and failures")
+    add_format_flags(parser, quiet_help="print only hazards, warnings and failures")
 
 
 def _build_request(api: ApiClient, args: argparse.Namespace) -> StackDeployRequest:
@@ -111,6 +112,7 @@ def _plan(args: argparse.Namespace) -> int:
     api = connect(args)
     request = _build_request(api, args)
     plan = api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
+    print_hazards(plan.Hazards)
     for warning in plan.Warnings:
         print_warning(warning)
     print_object(args, plan, [plan.ID] if args.quiet else format_plan(plan))
@@ -167,6 +169,7 @@ def _start(api: ApiClient, args: argparse.Namespace, stack: str, verb: str, body
             f"If the {verb} has started, it continues: see `skep stack status {stack}`."
         )
         return ExitCode.UNKNOWN
+    print_hazards(response.Hazards)
     for warning in response.Warnings:
         print_warning(warning)
     if response.IsUnchanged:

@@ -14,6 +14,7 @@ from api.access.principal import Principal
 from api.access.unrestricted import UNRESTRICTED
 from api.cluster_errors import InvalidSpec
 from api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SkepError, Unavailable
+from api.types.hazards import Hazard
 from api.types.secrets import SecretSpec
 from api.types.stacks import (
     ABORTED_BY,
@@ -183,7 +184,7 @@ async def roll_back_stack(
     Errors:  NotFound, StackRefused, InvalidArgument, DeployInProgress.
     """
     check_deadline(request.Deadline)
-    snapshot, faults = await env.store.dry_run(
+    snapshot, faults, hazards = await env.store.dry_run(
         lambda tx: _try_rollback(tx, stack, request.Revision)
     )
     images = await check_snapshot_images(env, snapshot)
@@ -202,7 +203,7 @@ async def roll_back_stack(
         apply_snapshot(changeset, images.pin_snapshot(snapshot))
         images.record(changeset)
         summary = f"rollback to revision {target.number}"
-        return _commit(changeset, baseline, summary, request.Deadline)
+        return replace(_commit(changeset, baseline, summary, request.Deadline), Hazards=hazards)
 
     return await env.store.update(change)
 
@@ -237,17 +238,19 @@ def _try_deploy(
     )
 
 
-def _try_rollback(tx: Transaction, stack: str, number: int) -> tuple[StackSnapshot, list[str]]:
-    """Return a rollback's target and faults. Undoing a deploy in progress is never refused."""
+def _try_rollback(
+    tx: Transaction, stack: str, number: int
+) -> tuple[StackSnapshot, list[str], list[Hazard]]:
+    """Return a rollback's target, faults and hazards. Undoing a deploy is never refused."""
     latest = find_latest(tx, stack)
     if latest is not None and not latest.state.is_final:
-        return StackSnapshot(), []
+        return StackSnapshot(), [], []
     changeset = Changeset(tx, stack, "")
     present = take_snapshot(tx, stack, uses_stable_side=True)
     snapshot = _find_rollback_target(tx, stack, number, present).snapshot
     apply_snapshot(changeset, snapshot)
     _try_scheduler(changeset)
-    return snapshot, changeset.faults
+    return snapshot, changeset.faults, changeset.list_hazards()
 
 
 def _try_scheduler(changeset: Changeset) -> dict[str, TaskForecast]:

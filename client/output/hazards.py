@@ -1,0 +1,15 @@
+"""Print the hazards that a plan foresees in a deploy, a rollback or a drain."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from api.types.hazards import Hazard
+from client.output.terminal import colored, print_error
+
+
+def print_hazards(hazards: Iterable[Hazard]) -> None:
+    """Write each hazard and its remedy to the standard error. Call this before other output."""
+    for hazard in hazards:
+        title = colored(f"Hazard ({hazard.Kind}):", "red")
+        print_error(f"{title} {hazard.Object}: {hazard.Message}\n  Remedy: {hazard.Remedy}")
