@@ -25,6 +25,7 @@ from agent.adapters.engine_attachments import ManagerAttachments
 from agent.adapters.engine_executor import EngineExecutor
 from agent.adapters.engine_logs import EngineLogs
 from agent.adapters.engine_overlay import EngineOverlay
+from agent.adapters.engine_volumes import list_named_volumes
 from agent.adapters.interfaces import list_interfaces
 from agent.adapters.limited_sockets import LimitedSockets
 from agent.adapters.task_database import TaskDatabase
@@ -43,6 +44,7 @@ from agent.swarm.certificates import NodeCertificates
 from agent.swarm.events import follow_events
 from agent.swarm.node import NodeEnv, SwarmNode
 from agent.swarm.unlock_key import fetch_unlock_key
+from agent.swarm.volume_reporter import VolumeReporter
 from agent.tasks.cluster_volumes import LazyNodeVolumes
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from agent.tunnel.rpc import serve_tunnel
@@ -131,6 +133,8 @@ def new_node(
         return open_remote(address, credentials)
 
     counters = KernelCounters(lambda: list_task_processes(engine.containers.store.all()), clock)
+    store = engine.containers.volumes.store
+    reporter = VolumeReporter(partial(list_named_volumes, store), store.changed, clock, random)
     node = SwarmNode(
         NodeEnv(
             file=file,
@@ -151,6 +155,7 @@ def new_node(
             overlays=overlays,
             usage=UsageSampler(counters.read, clock),
             access=AccessSync(access),
+            report_volumes=reporter.run,
             set_trust_policy=engine.containers.trust.set_swarm_policy,
             follow_compatibility_level=partial(follow_cluster_level, settings),
         ),

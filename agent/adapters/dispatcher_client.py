@@ -41,6 +41,7 @@ from api.swarm_errors import NoLeader
 from api.types.cluster_volumes import AssignedVolume, VolumeReport
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
+from api.types.node_volumes import InventoryReply, InventoryReport
 from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from api.types.tasks import TaskStatus
@@ -319,6 +320,14 @@ class _GrpcDispatcher:
         stub = AnyStub(self._channel, "skep.v1.Volumes")
         with _translate_unary_errors():
             await stub.Report(to_wire(report), timeout=_UPDATE_TIMEOUT_S)
+
+    async def report_inventory(self, report: InventoryReport) -> InventoryReply:
+        """Report this node's named volumes."""
+        stub = AnyStub(self._channel, "skep.v1.Volumes")
+        request = wire.ApiValue(version=1, msgpack=msgspec.msgpack.encode(report))
+        with _translate_unary_errors():
+            reply = await stub.ReportInventory(request, timeout=_SESSION_CALL_TIMEOUT_S)
+        return msgspec.msgpack.decode(reply.msgpack, type=InventoryReply)
 
     async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:
         """Request a JWT for a task."""

@@ -15,6 +15,7 @@ from api.types.cluster_volumes import AssignedVolume, VolumeReport
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
 from api.types.logs import LogOptions, LogPosition
+from api.types.node_volumes import InventoryReply, InventoryReport
 from api.types.nodes import NodeAvailability, NodeDescription, NodeRole
 from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from api.types.tasks import TaskStatus
@@ -228,6 +229,10 @@ class DispatcherClient(Protocol):
 
     async def report_volume(self, report: VolumeReport) -> None:
         """Report on one of this node's cluster volumes."""
+        ...
+
+    async def report_inventory(self, report: InventoryReport) -> InventoryReply:
+        """Report this node's named volumes. Errors: a manager before 0.4.0 refuses the call."""
         ...
 
     async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:

@@ -78,6 +78,7 @@ class NodeEnv:
     overlays: OverlaySync
     usage: UsageSampler
     access: AccessSync
+    report_volumes: Callable[[DispatcherClient], Coroutine[Any, Any, None]]
     set_trust_policy: Callable[[bytes], Awaitable[None]]
     follow_compatibility_level: Callable[[str], Awaitable[None]]
 
@@ -362,6 +363,7 @@ class SwarmNode:
             self._env.worker.log_publisher.run(dispatcher, session_id, subscriptions),
             *self._env.overlays.session_loops(dispatcher, session_id),
             self._env.usage.run(),
+            self._env.report_volumes(dispatcher),
             self._env.access.run(dispatcher, session_id),
         ]
 

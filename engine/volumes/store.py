@@ -14,16 +14,18 @@ import msgspec
 from api.errors import NoSuchVolume
 from engine.ports.records import RecordChange, RecordKind, Records
 from engine.volumes.record import VolumeRecord
+from process.notifier import Notifier
 
 
 class VolumeStore:
     """Volumes by name. References are not persisted: restoring the containers rebuilds them.
 
     `references` are the containers that use a volume, running or not; `active_mounts` are the
-    running containers that have it mounted.
+    running containers that have it mounted. `changed` is notified after each change of a record.
     """
 
     def __init__(self, records: Records) -> None:
+        self.changed = Notifier()
         self._records = records
         self._volumes: dict[str, VolumeRecord] = {}
         self._references: dict[str, dict[str, None]] = {}
@@ -95,6 +97,8 @@ class VolumeStore:
             else:
                 self._volumes[record.name] = previous
             raise
+        finally:
+            self.changed.notify()
 
     async def add_unknown(self, records: Iterable[VolumeRecord]) -> None:
         """Store in one write the records whose names are neither taken nor being worked on."""
@@ -104,6 +108,8 @@ class VolumeStore:
             if record.name not in self._volumes and not self.is_busy(record.name)
         }
         self._volumes.update(added)
+        if added:
+            self.changed.notify()
         await self._records.apply([*map(_to_change, added.values())])
 
     async def drop(self, name: str) -> None:
@@ -111,6 +117,7 @@ class VolumeStore:
         if record := self._volumes.get(name):
             await self._records.apply([RecordChange(_get_kind(record), name, None)])
             self._volumes.pop(name, None)
+            self.changed.notify()
 
     def is_busy(self, name: str) -> bool:
         """Return whether an operation holds a volume's lock, or waits for it."""

@@ -27,6 +27,7 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Dispatcher/UpdateTaskStatus": _NODES,
     "/skep.v1.Volumes/Watch": _NODES,
     "/skep.v1.Volumes/Report": _NODES,
+    "/skep.v1.Volumes/ReportInventory": _NODES,
     "/skep.v1.Logs/Read": _MANAGERS,
     "/skep.v1.Logs/Listen": _NODES,
     "/skep.v1.Logs/Publish": _NODES,

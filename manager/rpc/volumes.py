@@ -1,4 +1,4 @@
-"""The Volumes gRPC service: nodes follow their cluster volumes, and give them back."""
+"""The Volumes gRPC service: nodes follow their cluster volumes, and report their named ones."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ import msgspec
 
 from api.errors import InvalidArgument
 from api.types.cluster_volumes import VolumeReport
+from api.types.node_volumes import InventoryReport
+from manager.inventory.reports import store_report
 from manager.rpc.auth import caller
 from manager.store.replicated_store import ReplicatedStore
 from process.lazy_imports import lazy_imports
@@ -41,3 +43,12 @@ class VolumesService:
             raise InvalidArgument(f"invalid report on a volume: {error}") from error
         await node_feed.store_report(self._store, caller().node_id, report)
         return VolumesReportResponse()
+
+    async def ReportInventory(self, request: ApiValue, context: ServerCall) -> ApiValue:
+        """Store the caller's named volumes. Errors: InvalidArgument, NoSuchNode, Unavailable."""
+        try:
+            report = msgspec.msgpack.decode(request.msgpack, type=InventoryReport)
+        except msgspec.MsgspecError as error:
+            raise InvalidArgument(f"invalid report of volumes: {error}") from error
+        reply = await store_report(self._store, caller().node_id, report)
+        return ApiValue(version=1, msgpack=msgspec.msgpack.encode(reply))

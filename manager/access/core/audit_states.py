@@ -42,6 +42,7 @@ from manager.secrets.core.names import VERSION_OF_LABEL, get_original_name
 
 DERIVED_KINDS: Final = frozenset(
     {"task", "revision", "rollout", "stack_revision", "sync_problem", "used_id_token"}
+    | {"node_volume", "volume_inventory"}
 )
 """Objects of these kinds only follow from another change, or from the operation itself."""
 

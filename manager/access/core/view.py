@@ -23,6 +23,7 @@ from manager.core.store.tables import (
     CLUSTERS,
     CONFIGS,
     NETWORKS,
+    NODE_VOLUMES,
     NODES,
     REVISIONS,
     ROLLOUTS,
@@ -46,7 +47,8 @@ _COMMON_KINDS: Final = frozenset(
 )
 """No stack owns these, and the status of each stack depends on them."""
 _OWNED_KINDS: Final = frozenset(
-    table.kind for table in (SERVICES, NETWORKS, SECRETS, CONFIGS, CLAIMS, SYNC_PROBLEMS)
+    table.kind
+    for table in (SERVICES, NETWORKS, SECRETS, CONFIGS, CLAIMS, SYNC_PROBLEMS, NODE_VOLUMES)
 )
 _SERVICE_PART_KINDS: Final = frozenset({TASKS.kind, REVISIONS.kind})
 _FILTERED_KINDS: Final = _OWNED_KINDS | _SERVICE_PART_KINDS | {ROLLOUTS.kind, STACK_REVISIONS.kind}

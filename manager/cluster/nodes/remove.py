@@ -14,6 +14,7 @@ from manager.core.objects.cluster import Cluster
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.swarm_spec import DEFAULT_CERT_EXPIRY_NS
+from manager.inventory.core.changes import forget_node
 
 # Allowance for a certificate that was just issued by a manager whose clock is ahead.
 _CLOCK_SKEW_NS = 3600 * 1_000_000_000
@@ -34,6 +35,7 @@ async def remove_node(env: ClusterEnv, ref: str, *, force: bool) -> None:
         if node.status.State == NodeState.READY and not force:
             raise NodeNotDown(node.id)
         tx.nodes.remove(node.id)
+        forget_node(tx, node.id)
         for cluster in tx.clusters:
             expiry_ns = latest_expiry_ns(cluster, tx.now_ns)
             removed = {**_without_expired(cluster.removed_nodes, tx.now_ns), node.id: expiry_ns}

@@ -30,6 +30,7 @@ from manager.core.validate.swarm import (
     check_data_path_port,
     check_swarm_spec,
 )
+from manager.inventory.core.changes import forget_node
 from manager.notifications.core.labels import check_notify_labels
 from manager.ports.issuer import Issuer
 from pki.tokens import new_unlock_key
@@ -109,5 +110,6 @@ def remove_former_managers(tx: Transaction) -> None:
         removed = dict(cluster.removed_nodes)
         for node in list_former_managers(tx.nodes):
             tx.nodes.remove(node.id)
+            forget_node(tx, node.id)
             removed[node.id] = latest_expiry_ns(cluster, tx.now_ns)
         tx.clusters.update(replace(cluster, removed_nodes=removed))

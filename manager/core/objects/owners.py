@@ -6,6 +6,7 @@ from api.types.stacks import NAMESPACE_LABEL
 from manager.core.objects.claim import Claim
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
+from manager.core.objects.node_volume import NodeVolume
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision
@@ -21,7 +22,7 @@ def get_owner(item: object) -> str:
     match item:
         case Service() | Secret() | Config() | Network():
             return item.owner or item.spec.Labels.get(NAMESPACE_LABEL, "")
-        case Claim():
+        case Claim() | NodeVolume():
             return item.owner
         case StackRevision() | SyncProblem():
             return item.stack

@@ -65,6 +65,8 @@ KINDS: Final[dict[str, int]] = {
     "user": 3,
     "credential": 3,
     "used_id_token": 3,
+    "node_volume": 4,
+    "volume_inventory": 4,
 }
 """Added kinds of objects and their schemas."""
 

@@ -20,6 +20,7 @@ from manager.core.store.tables import (
     EXTENSIONS,
     ID_BUCKET_CHARACTERS,
     NETWORKS,
+    NODE_VOLUMES,
     NODES,
     RESOURCES,
     REVISIONS,
@@ -32,6 +33,7 @@ from manager.core.store.tables import (
     TASKS,
     USED_ID_TOKENS,
     USERS,
+    VOLUME_INVENTORIES,
     VOLUMES,
     T,
     Table,
@@ -184,6 +186,8 @@ class View:
     configs = _RowsAttribute(CONFIGS)
     volumes = _RowsAttribute(VOLUMES)
     claims = _RowsAttribute(CLAIMS)
+    node_volumes = _RowsAttribute(NODE_VOLUMES)
+    volume_inventories = _RowsAttribute(VOLUME_INVENTORIES)
     extensions = _RowsAttribute(EXTENSIONS)
     resources = _RowsAttribute(RESOURCES)
     revisions = _RowsAttribute(REVISIONS)

@@ -38,6 +38,7 @@ from manager.core.objects.config import Config
 from manager.core.objects.meta import StoredObject
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node, intern_description
+from manager.core.objects.node_volume import NodeVolume, VolumeInventory
 from manager.core.objects.owners import get_owner
 from manager.core.objects.resource import Extension, Resource
 from manager.core.objects.revision import Revision
@@ -357,6 +358,17 @@ CLAIMS: Table[Claim] = Table(
         "owner": _attribute_index("owner"),
     },
 )
+NODE_VOLUMES: Table[NodeVolume] = Table(
+    "node_volume",
+    NodeVolume,
+    {
+        "node": _attribute_index("node_id"),
+        "volume": _attribute_index("name"),
+        "owner": _attribute_index("owner"),
+    },
+    group=attrgetter("node_id"),
+)
+VOLUME_INVENTORIES: Table[VolumeInventory] = Table("volume_inventory", VolumeInventory, {})
 EXTENSIONS: Table[Extension] = Table(
     "extension", Extension, _ANNOTATION_INDEXES, name=_annotated_name
 )
@@ -418,5 +430,6 @@ TABLES: Mapping[str, Table[Any]] = {
         SECRETS, CONFIGS, VOLUMES, EXTENSIONS, RESOURCES, REVISIONS, ROLLOUTS,
         CERTIFICATES, ACME_ACCOUNTS, SIGNING_KEYS, SYNC_PROBLEMS, STACK_REVISIONS,
         ACCESS_SETTINGS, USERS, CREDENTIALS, USED_ID_TOKENS,
+        NODE_VOLUMES, VOLUME_INVENTORIES,
     )
 }  # fmt: skip

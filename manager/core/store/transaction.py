@@ -29,6 +29,7 @@ from manager.core.store.tables import (
     CREDENTIALS,
     EXTENSIONS,
     NETWORKS,
+    NODE_VOLUMES,
     NODES,
     RESOURCES,
     REVISIONS,
@@ -41,6 +42,7 @@ from manager.core.store.tables import (
     TASKS,
     USED_ID_TOKENS,
     USERS,
+    VOLUME_INVENTORIES,
     VOLUMES,
     T,
     Table,
@@ -170,6 +172,8 @@ class Transaction:
     configs = _EditableRowsAttribute(CONFIGS)
     volumes = _EditableRowsAttribute(VOLUMES)
     claims = _EditableRowsAttribute(CLAIMS)
+    node_volumes = _EditableRowsAttribute(NODE_VOLUMES)
+    volume_inventories = _EditableRowsAttribute(VOLUME_INVENTORIES)
     extensions = _EditableRowsAttribute(EXTENSIONS)
     resources = _EditableRowsAttribute(RESOURCES)
     revisions = _EditableRowsAttribute(REVISIONS)

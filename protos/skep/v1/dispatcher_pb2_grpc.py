@@ -335,7 +335,7 @@ class Dispatcher:
 
 
 class VolumesStub:
-    """The cluster volumes of a node. Only nodes with a CSI plugin call it.
+    """The volumes of a node. Only nodes with a CSI plugin call Watch and Report, for cluster volumes.
     """
 
     def __init__(self, channel):
@@ -354,10 +354,15 @@ class VolumesStub:
                 request_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.SerializeToString,
                 response_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.VolumesReportResponse.FromString,
                 _registered_method=True)
+        self.ReportInventory = channel.unary_unary(
+                '/skep.v1.Volumes/ReportInventory',
+                request_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.SerializeToString,
+                response_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.FromString,
+                _registered_method=True)
 
 
 class VolumesServicer:
-    """The cluster volumes of a node. Only nodes with a CSI plugin call it.
+    """The volumes of a node. Only nodes with a CSI plugin call Watch and Report, for cluster volumes.
     """
 
     def Watch(self, request, context):
@@ -370,6 +375,14 @@ class VolumesServicer:
 
     def Report(self, request, context):
         """Store an api.types.cluster_volumes.VolumeReport. Repeated or late reports do no harm.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReportInventory(self, request, context):
+        """Store the caller's named volumes, an api.types.node_volumes.InventoryReport, and return an
+        InventoryReply. Errors: managers up to release 0.3.0 refuse the call.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -388,6 +401,11 @@ def add_VolumesServicer_to_server(servicer, server):
                     request_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.FromString,
                     response_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.VolumesReportResponse.SerializeToString,
             ),
+            'ReportInventory': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReportInventory,
+                    request_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.FromString,
+                    response_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.SerializeToString,
+            ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
             'skep.v1.Volumes', rpc_method_handlers)
@@ -397,7 +415,7 @@ def add_VolumesServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Volumes:
-    """The cluster volumes of a node. Only nodes with a CSI plugin call it.
+    """The volumes of a node. Only nodes with a CSI plugin call Watch and Report, for cluster volumes.
     """
 
     @staticmethod
@@ -444,6 +462,33 @@ class Volumes:
             '/skep.v1.Volumes/Report',
             protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.SerializeToString,
             protos_dot_skep_dot_v1_dot_dispatcher__pb2.VolumesReportResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReportInventory(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/skep.v1.Volumes/ReportInventory',
+            protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.SerializeToString,
+            protos_dot_skep_dot_v1_dot_dispatcher__pb2.ApiValue.FromString,
             options,
             channel_credentials,
             insecure,

@@ -93,6 +93,7 @@ class SwarmHarness:
                 overlays=idle_overlays(FakeClock()),
                 usage=idle_sampler(FakeClock()),
                 access=AccessSync(AccessReplica()),
+                report_volumes=lambda _: asyncio.Event().wait(),
                 set_trust_policy=lambda _: asyncio.sleep(0),
                 follow_compatibility_level=lambda _: asyncio.sleep(0),
             ),

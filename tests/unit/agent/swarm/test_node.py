@@ -66,6 +66,7 @@ class NodeHarness:
                 overlays=idle_overlays(self.clock),
                 usage=idle_sampler(self.clock),
                 access=AccessSync(AccessReplica()),
+                report_volumes=lambda _: asyncio.Event().wait(),
                 set_trust_policy=lambda _: asyncio.sleep(0),
                 follow_compatibility_level=lambda _: asyncio.sleep(0),
             ),

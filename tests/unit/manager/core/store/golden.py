@@ -44,6 +44,7 @@ from manager.core.objects.cluster import Cluster, RootCA, RootRotation
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
 from manager.core.objects.node import IssuanceState, ManagerMember, NodeCertificate
+from manager.core.objects.node_volume import NodeVolume, VolumeInventory
 from manager.core.objects.resource import Extension, Resource
 from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Rollout, Step
@@ -130,6 +131,9 @@ def _create(tx: Transaction, schema: int) -> None:
         tx.stack_revisions.create(
             StackRevision(id="st1", stack="shop", number=1, snapshot=snapshot)
         )
+    if schema >= 4:
+        tx.node_volumes.create(NodeVolume(id="nv1", node_id="n1", name="data", owner="shop"))
+        tx.volume_inventories.create(VolumeInventory(id="n1", digest="d", is_complete=True))
     tx.resources.create(
         Resource(id="r1", annotations=Annotations(Name="one"), kind="things", payload=b"\x01")
     )

@@ -1,0 +1,36 @@
+"""List the engine's named volumes for the managers."""
+
+from __future__ import annotations
+
+from api.types.claims import CLAIM_LABEL
+from api.types.node_volumes import MAX_TEXT_LENGTH, ReportedVolume, classify_storage
+from engine.core.volume import ANONYMOUS_LABEL
+from engine.volumes.record import VolumeRecord
+from engine.volumes.store import VolumeStore
+
+
+def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:
+    """Return the named volumes: first those of stacks and claims, then those in use, oldest first.
+
+    A report that is cut short thus keeps the volumes of services, and ignores short-lived ones.
+    """
+
+    def rank(record: VolumeRecord) -> tuple[bool, bool, str]:
+        is_of_service = bool(record.stack) or CLAIM_LABEL in (record.labels or {})
+        return not is_of_service, not store.references(record.name), record.created
+
+    return [
+        ReportedVolume(
+            Name=record.name,
+            Driver=record.driver[:MAX_TEXT_LENGTH],
+            Storage=classify_storage(record.driver, record.options, record.scope).value,
+            CreatedAt=record.created[:MAX_TEXT_LENGTH],
+            Owner=record.stack[:MAX_TEXT_LENGTH],
+        )
+        for record in sorted(filter(_is_named, store.all()), key=rank)
+    ]
+
+
+def _is_named(record: VolumeRecord) -> bool:
+    # Only a plugin can have a longer name.
+    return ANONYMOUS_LABEL not in (record.labels or {}) and len(record.name) <= MAX_TEXT_LENGTH

@@ -1,0 +1,80 @@
+"""Keep the managers' list of this node's named volumes current."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from typing import Never
+
+import structlog
+
+from agent.ports.dispatcher import DispatcherClient
+from agent.ports.random_source import RandomSource
+from api.errors import SkepError
+from api.types.node_volumes import (
+    InventoryReport,
+    ReportedVolume,
+    build_report,
+    compute_digest,
+)
+from process.clock import Clock
+from process.notifier import Notifier
+
+log = structlog.get_logger(__name__)
+
+_BURST = 20
+_MIN_PAUSE_S = 0.05
+_PAUSE_PER_VOLUME_S = 0.0005  # about 50 times what listing a volume takes
+_RETRY_S = 30.0
+
+
+class VolumeReporter:
+    """Reports changes at once; after a burst of reports, only once in the leader's period.
+
+    list_volumes:  returns the named volumes, the most important first.
+    changed:       is notified when a volume is created, changed or removed.
+    """
+
+    def __init__(
+        self,
+        list_volumes: Callable[[], list[ReportedVolume]],
+        changed: Notifier,
+        clock: Clock,
+        random: RandomSource,
+    ) -> None:
+        self._list_volumes = list_volumes
+        self._changed = changed
+        self._clock = clock
+        self._random = random
+
+    async def run(self, dispatcher: DispatcherClient) -> Never:
+        """Report until cancelled. A failure never ends the session: older managers refuse all."""
+        while True:
+            try:
+                await self._report_changes(dispatcher)
+            except SkepError as error:
+                log.debug("volumes.not_reported", error=error.message)
+            await self._clock.sleep(_RETRY_S * (1 + self._random()))
+
+    async def _report_changes(self, dispatcher: DispatcherClient) -> Never:
+        # After a change of leader, the stored report is usually still right.
+        reply = await dispatcher.report_inventory(InventoryReport())
+        while not reply.MaxVolumes:
+            await self._clock.sleep(reply.PeriodSeconds)
+            reply = await dispatcher.report_inventory(InventoryReport())
+        sent_digest, due_s = reply.Digest, -math.inf
+        while True:
+            change = self._changed.subscribe()
+            try:
+                volumes, limit = self._list_volumes(), reply.MaxVolumes
+                report = build_report(volumes, limit)
+                if (digest := compute_digest(report)) != sent_digest:
+                    reply, sent_digest = await dispatcher.report_inventory(report), digest
+                    period_s = reply.PeriodSeconds
+                    due_s = max(due_s, self._clock.now_s() - _BURST * period_s) + period_s
+                if reply.MaxVolumes == limit:
+                    await change
+            finally:
+                change.cancel()
+            pause_s = _MIN_PAUSE_S + len(volumes) * _PAUSE_PER_VOLUME_S
+            await self._clock.sleep(max(pause_s, due_s - self._clock.now_s()))

@@ -1,0 +1,82 @@
+"""The named volumes of a node, as it reports them to the managers. Not in Docker's API."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from hashlib import sha256
+from typing import Final
+
+from msgspec import Struct, msgpack
+
+MAX_TEXT_LENGTH: Final = 255
+"""The limit for each field of a reported volume."""
+
+_NETWORK_FILE_SYSTEMS: Final = frozenset(
+    {"nfs", "nfs4", "cifs", "smb3", "smbfs", "ceph", "glusterfs", "lustre", "9p", "virtiofs"}
+)
+
+
+class VolumeStorage(StrEnum):
+    """Where a volume keeps its data."""
+
+    LOCAL = "local"
+    """On the node's own disk."""
+    SHARED = "shared"
+    """On storage that other nodes reach too."""
+    MEMORY = "memory"
+    """Nowhere, once the last container has stopped."""
+    PLUGIN = "plugin"
+    """Only the plugin knows: many that serve remote storage declare the scope `local`."""
+
+
+class ReportedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A named volume of a node. `Storage` is a `VolumeStorage`; `Owner` is its stack, if any."""
+
+    Name: str
+    Driver: str = "local"
+    Storage: str = VolumeStorage.LOCAL.value
+    CreatedAt: str = ""
+    Owner: str = ""
+
+
+class InventoryReport(Struct, frozen=True, kw_only=True):
+    """A node's named volumes; None only asks for an `InventoryReply`.
+
+    IsComplete: false if the node has more volumes than its limit.
+    """
+
+    Volumes: list[ReportedVolume] | None = None
+    IsComplete: bool = True
+
+
+class InventoryReply(Struct, frozen=True, kw_only=True):
+    """The digest of the report that the managers have stored, and the limits for the next one.
+
+    MaxVolumes: 0 while some manager cannot store reports.
+    """
+
+    Digest: str = ""
+    MaxVolumes: int = 0
+    PeriodSeconds: float = 0.0
+
+
+def build_report(volumes: Sequence[ReportedVolume], limit: int) -> InventoryReport:
+    """Return the report of the first `limit` volumes, which is the same in any order of these."""
+    reported = sorted(volumes[:limit], key=lambda volume: volume.Name)
+    return InventoryReport(Volumes=reported, IsComplete=len(volumes) <= limit)
+
+
+def compute_digest(report: InventoryReport) -> str:
+    """Return the digest by which a node knows that the managers have its report."""
+    return sha256(msgpack.encode(report)).hexdigest()[:16]
+
+
+def classify_storage(driver: str, options: Mapping[str, str], scope: str = "") -> VolumeStorage:
+    """Return where a volume with this driver and these options keeps its data."""
+    if driver not in ("", "local"):
+        return VolumeStorage.SHARED if scope == "global" else VolumeStorage.PLUGIN
+    file_system = options.get("type", "")
+    if file_system in _NETWORK_FILE_SYSTEMS or file_system.startswith("fuse."):
+        return VolumeStorage.SHARED
+    return VolumeStorage.MEMORY if file_system in ("tmpfs", "ramfs") else VolumeStorage.LOCAL

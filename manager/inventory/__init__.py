@@ -1,0 +1,13 @@
+"""The volume inventory: which nodes have which named volumes, and what follows from that.
+
+    reports.py          stores a node's report; core/changes.py has its transactions and limits
+    core/mounts.py      lists the volumes in which a task keeps data on its node
+    core/locations.py   finds the nodes that have a volume
+
+Invariants:
+- The inventory is replicated, so a new leader knows the volumes of a node that is down. They are
+  forgotten when the node is removed.
+- A volume that the inventory lacks is absent only if the node's report is complete, and newer than
+  the node's tasks that mount it. Otherwise the tasks decide.
+- The cluster stores about 200,000 volumes at most, whatever the nodes do.
+"""

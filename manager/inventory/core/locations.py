@@ -1,0 +1,113 @@
+"""Find the nodes that have a named volume.
+
+These functions read the volumes of all scopes. Pass only names that the caller may mount.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec import Struct
+
+from api.types.node_volumes import VolumeStorage
+from api.types.tasks import TaskState
+from manager.core.objects.node_volume import node_volume_id
+from manager.core.objects.task import Task
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.inventory.core.changes import find_inventory
+from manager.inventory.core.mounts import list_task_mounts
+
+_EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED)
+
+
+class VolumeCopy(Struct, frozen=True, kw_only=True):
+    """A volume on one node.
+
+    is_reported:  false if it is only known that a task has mounted it there.
+    used_ns:      when the last of the given tasks started with it; 0 if none did.
+    """
+
+    node_id: str
+    storage: str
+    is_reported: bool
+    used_ns: int = 0
+    created_at: str = ""
+
+    @property
+    def is_local(self) -> bool:
+        """Whether the data is certainly on this node alone."""
+        return self.storage == VolumeStorage.LOCAL
+
+
+def locate_volume(
+    state: View | Transaction, name: str, tasks: Iterable[Task] = ()
+) -> list[VolumeCopy]:
+    """Return the copies of a volume, also on nodes that are down: the last used or created first.
+
+    tasks:  those of the slot or the services that mount the volume. They order the copies, and
+            reveal copies that a node has not reported, such as a node of release 0.3.0.
+    """
+    state = state.unfiltered
+    used = locate_used_copies(state, name, tasks)
+    used_node_ids = {copy.node_id for copy in used}
+    unused = [
+        VolumeCopy(node_id=v.node_id, storage=v.storage, is_reported=True, created_at=v.created_at)
+        for v in state.node_volumes.by(volume=name)
+        if v.node_id not in used_node_ids
+    ]
+    return sorted([*used, *unused], key=_get_recency, reverse=True)
+
+
+def locate_used_copies(
+    state: View | Transaction, name: str, tasks: Iterable[Task]
+) -> list[VolumeCopy]:
+    """Return only the copies of `locate_volume` that these tasks have mounted."""
+    state = state.unfiltered
+    copies: dict[str, VolumeCopy] = {}
+    for task in tasks:
+        if (copy := _find_copy(state, name, task)) is not None:
+            other = copies.get(copy.node_id)
+            if other is None or other.used_ns < copy.used_ns:
+                copies[copy.node_id] = copy
+    return sorted(copies.values(), key=_get_recency, reverse=True)
+
+
+def has_volume(state: View | Transaction, node_id: str, name: str) -> bool | None:
+    """Return whether a node has reported a volume; None if its report may have left it out."""
+    state = state.unfiltered
+    if node_volume_id(node_id, name) in state.node_volumes:
+        return True
+    inventory = find_inventory(state, node_id)
+    return False if inventory is not None and inventory.is_complete else None
+
+
+def _find_copy(state: View | Transaction, name: str, task: Task) -> VolumeCopy | None:
+    if task.status.ContainerStatus is None or task.node_id not in state.nodes:
+        return None
+    mount = next((mount for mount in list_task_mounts(task) if mount.name == name), None)
+    if mount is None:
+        return None
+    used_ns = task.running_ns or (task.ended_ns if task.status.State in _EXITED_STATES else 0)
+    volume = state.node_volumes.get(node_volume_id(task.node_id, name))
+    if volume is None and _was_removed(state, task):
+        return None
+    return VolumeCopy(
+        node_id=task.node_id,
+        storage=mount.storage if volume is None else volume.storage,
+        is_reported=volume is not None,
+        used_ns=used_ns,
+        created_at="" if volume is None else volume.created_at,
+    )
+
+
+def _was_removed(state: View | Transaction, task: Task) -> bool:
+    """Return whether the node has reported all its volumes since the task ended."""
+    inventory = find_inventory(state, task.node_id)
+    if inventory is None or not inventory.is_complete or task.status.State <= TaskState.RUNNING:
+        return False
+    return inventory.meta.updated_ns > (task.ended_ns or task.meta.updated_ns)
+
+
+def _get_recency(copy: VolumeCopy) -> tuple[int, str]:
+    return copy.used_ns, copy.created_at

@@ -1,0 +1,29 @@
+"""Store a node's report of its named volumes."""
+
+from __future__ import annotations
+
+from api.errors import InvalidArgument
+from api.types.node_volumes import MAX_TEXT_LENGTH, InventoryReply, InventoryReport, build_report
+from manager.inventory.core.changes import build_reply, plan_changes
+from manager.store.interface import Store
+
+
+async def store_report(store: Store, node_id: str, report: InventoryReport) -> InventoryReply:
+    """Store the report's volumes, if it has any list, up to the node's limit.
+
+    Errors:  InvalidArgument, NoSuchNode; those of the store.
+    """
+    view = store.view()  # current, since the node's registration was a write of this leader
+    reply = build_reply(view, node_id)
+    if report.Volumes is None or not reply.MaxVolumes:
+        return reply
+    if len(report.Volumes) > reply.MaxVolumes:  # the cluster has grown since the last reply
+        report = build_report(report.Volumes, reply.MaxVolumes)
+    for volume in report.Volumes or ():
+        texts = (volume.Name, volume.Driver, volume.Storage, volume.CreatedAt, volume.Owner)
+        if max(map(len, texts)) > MAX_TEXT_LENGTH:
+            raise InvalidArgument(
+                f"a field of a reported volume is longer than {MAX_TEXT_LENGTH} characters"
+            )
+    await store.batch(plan_changes(view, node_id, report))
+    return build_reply(store.view(), node_id)
