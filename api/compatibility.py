@@ -324,6 +324,11 @@ CORRECTIONS: Final = (
         "`skep stack plan` during a deploy", "exits with 0", "exits with 1, as a deploy is refused"
     ),
     _for_all_levels(
+        "a service whose tasks keep crashing after more than 10 seconds",
+        "counts as healthy between two crashes",
+        "is an error of `skep status`, and fails a deploy that is still in progress",
+    ),
+    _for_all_levels(
         "a change of autolock or of a node's role",
         "returns when it is stored",
         "returns when it has taken effect",

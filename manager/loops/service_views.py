@@ -64,6 +64,7 @@ def build_service_view(
         aborted_ns=get_abort_time_ns(view, service),
         blocked_update=explain_blocked_update(view, service) if may_be_blocked else "",
         may_store_reloads=view.schema >= FIELDS[Task]["reload"],
+        may_store_crashes=view.schema >= FIELDS[Task]["crashes"],
         drains_stop_first=is_withheld(view, DRAIN_ORDER),
         omitted=omitted,
     )

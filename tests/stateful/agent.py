@@ -50,6 +50,7 @@ class Agent:
     """A node. Its containers outlive its session.
 
     crashes: returns whether an image's tasks fail. errors: the manager's mistakes seen so far.
+    planned_exits: by image, the seconds that its tasks run, and the state in which they end.
     """
 
     def __init__(self, node_id: str, crashes: Callable[[str], bool]) -> None:
@@ -61,6 +62,7 @@ class Agent:
         self.csi_info: list[NodeCSIInfo] = []
         self.is_cut_off = False
         self.rejects_tasks = False
+        self.planned_exits: dict[str, tuple[float, TaskState]] = {}
         self._crashes = crashes
         self._assigned: dict[AssignmentKey, AssignedObject] = {}
         self._unreported: dict[str, None] = {}
@@ -228,6 +230,8 @@ class Agent:
         self._has_reports.set()
 
     def _planned_exit(self, task: AssignedTask) -> tuple[float, TaskState] | None:
+        if planned := self.planned_exits.get(task.Spec.ContainerSpec.Image):
+            return planned
         if self._crashes(task.Spec.ContainerSpec.Image):
             return _CRASH_S, S.FAILED
         return None if task.JobIteration is None else (_JOB_S, S.COMPLETE)

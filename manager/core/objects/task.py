@@ -39,6 +39,21 @@ class TaskReload(Struct, frozen=True, kw_only=True, gc=False):
     failed_ns: int = 0
 
 
+class CrashCount(Struct, frozen=True, kw_only=True, gc=False):
+    """The recent crashes of the tasks that preceded a task in its slot.
+
+    longest_run_ns:  the longest time that a task ran between two of the crashes.
+    task_id, error:  those of the last crash.
+    """
+
+    count: int
+    first_ns: int
+    last_ns: int
+    longest_run_ns: int
+    task_id: str
+    error: str
+
+
 _NO_PORTS = PortStatus()
 
 
@@ -95,6 +110,7 @@ class Task(StoredObject, frozen=True, kw_only=True):
     drained_node_id: str = ""
     reload: TaskReload | None = None
     ending_task_id: str = ""
+    crashes: CrashCount | None = None
 
     @property
     def name(self) -> str:

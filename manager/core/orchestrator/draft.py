@@ -17,7 +17,7 @@ from api.types.tasks import PORT_TIMEOUT_LABEL, TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Rollout
 from manager.core.objects.service import Service
-from manager.core.objects.task import Task
+from manager.core.objects.task import CrashCount, Task
 from manager.core.orchestrator.actions import (
     Action,
     CreateTask,
@@ -189,6 +189,7 @@ class ServiceDraft:
         attempt: int = 0,
         restart_times_ns: Iterable[int] = (),
         consecutive_early_exits: int = 0,
+        crashes: CrashCount | None = None,
         drained_node_id: str = "",
         ending_task_id: str = "",
     ) -> None:
@@ -216,6 +217,7 @@ class ServiceDraft:
             attempt=attempt,
             restart_times_ns=list(restart_times_ns),
             consecutive_early_exits=consecutive_early_exits,
+            crashes=crashes if self.view.may_store_crashes else None,
             drained_node_id=drained_node_id,
             ending_task_id=ending_task_id,
         )

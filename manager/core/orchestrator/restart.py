@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from api.types.tasks import RestartCondition, TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import SetWaitReason
+from manager.core.orchestrator.crash_loops import EARLY_EXIT_NS, count_crashes
 from manager.core.orchestrator.defaults import SECOND_NS, RestartSettings, restart_policy
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.move import is_move_in_progress
@@ -39,9 +40,6 @@ _STOP_MARGIN_NS = 30 * SECOND_NS
 
 MAX_RESTART_HISTORY = 1000
 """Restart times kept for `--restart-window`. A higher `--restart-max-attempts` is never reached."""
-
-EARLY_EXIT_NS = 10 * SECOND_NS
-"""A task that ends within this time after its start counts as an early exit."""
 
 TOLERATED_EARLY_EXITS = 3
 """Consecutive early exits after which the crash-loop backoff applies."""
@@ -220,6 +218,7 @@ def _restart(draft: ServiceDraft, task: Task) -> None:
         attempt=task.attempt + 1 if has_same_spec else 0,
         restart_times_ns=restart_times_ns if policy.window_ns else [],
         consecutive_early_exits=consecutive_early_exits,
+        crashes=count_crashes(task, version.spec.TaskTemplate, draft.now_ns),
         ending_task_id=task.ending_task_id if consecutive_early_exits else "",
     )
 
@@ -256,6 +255,7 @@ def reschedule(draft: ServiceDraft, task: Task, desired: TaskState) -> None:
         attempt=task.attempt if has_same_spec else 0,
         restart_times_ns=task.restart_times_ns if has_same_spec else [],
         consecutive_early_exits=task.consecutive_early_exits if has_same_spec else 0,
+        crashes=count_crashes(task, version.spec.TaskTemplate, draft.now_ns),
     )
 
 

@@ -30,6 +30,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     aborted_ns:          when a global service's rollout was aborted, if that was its last update.
     blocked_update:      why a start-first update cannot proceed; "" if it can.
     may_store_reloads:   all managers can read a task's `reload`.
+    may_store_crashes:   the same for its `crashes`.
     drains_stop_first:   by the compatibility level, only a label makes a drain start first.
     omitted:             the slots whose tasks are not in `tasks`; None if the view has all tasks.
     """
@@ -46,6 +47,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     aborted_ns: int = 0
     blocked_update: str = ""
     may_store_reloads: bool = True
+    may_store_crashes: bool = True
     drains_stop_first: bool = False
     omitted: OmittedSlots | None = None
 

@@ -16,8 +16,9 @@ from manager.claims.core.labels import is_stateful
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
+from manager.core.orchestrator.crash_loops import EARLY_EXIT_NS, is_in_slow_loop
 from manager.core.orchestrator.replicated import get_replicas
-from manager.core.orchestrator.restart import EARLY_EXIT_NS, is_finished
+from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.slots import group_slot_histories, is_global, list_eligible_node_ids
 from manager.core.orchestrator.updater import is_updating
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_up
@@ -25,6 +26,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import slot_key
 from manager.core.task_summaries import TaskSummaries
 from manager.drain.core.lifecycle import is_healthy
+from manager.overview.core.crash_loops import check_crash_loop, list_looping_tasks
 from manager.overview.core.finding import FindingSubject, suggest_task_list
 
 SLOW_START_NS: Final = 5 * 60 * 10**9
@@ -55,18 +57,26 @@ class SlotCounts(Struct, frozen=True):
 
 def is_steady(task: Task, *, is_node_up: bool) -> bool:
     """Return whether a task fills its slot, whatever the time."""
-    is_crashing = task.consecutive_early_exits >= _CRASH_LOOP_EXITS
+    is_crashing = task.consecutive_early_exits >= _CRASH_LOOP_EXITS or is_in_slow_loop(task)
     return is_node_up and task.status.State is TaskState.RUNNING and not is_crashing
 
 
 def check_tasks(
     view: View, summaries: TaskSummaries, service: Service, now_ns: int, known: SlotCounts | None
 ) -> Iterator[Finding]:
-    """Report a service that is below its replicas, or a job that fails, with the worst cause."""
+    """Report missing tasks or a failing job, with the worst cause, and slow crash loops."""
     if known is not None and known.steady_count >= get_replicas(service.spec):
         return
-    if not summaries.get("is_complete", service):
-        yield from _check_slots(view, summaries, service, now_ns, known)
+    is_complete = summaries.get("is_complete", service)
+    missing = [] if is_complete else [*_check_slots(view, summaries, service, now_ns, known)]
+    yield from missing
+    if all(finding.Reason != "crash-loop" for finding in missing):
+        tasks = (
+            summaries.compute("looping", service, list_looping_tasks)
+            if known is None
+            else _list_slot_tasks(view, service, known.other_slots)
+        )
+        yield from check_crash_loop(view, service, tasks, now_ns)
 
 
 def _check_slots(

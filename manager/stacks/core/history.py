@@ -9,12 +9,13 @@ from msgspec.structs import replace
 
 from api.types.stacks import DeployState, StackDefaults
 from manager.core.features import STACK_DEFAULTS
+from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision, StackSnapshot
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.references import secret_and_config_ids
 from manager.stacks.core.diff import is_same_release
-from manager.stacks.core.members import list_services
+from manager.stacks.core.members import list_services, with_network_names
 
 KEPT_REVISIONS: Final = 10
 """A stack keeps this many deployed revisions, and as many others."""
@@ -51,6 +52,18 @@ def find_matching(
         return None
     is_same = all(is_same_release(saved[name].spec, present.services[name].spec) for name in saved)
     return deployed[-1] if is_same else None
+
+
+def find_origin(view: View, stack: str, service: Service) -> StackRevision | None:
+    """Return the revision that gave a service its present release, if one did."""
+    spec, origin = with_network_names(view, service.spec), None
+    for revision in reversed(list_revisions(view, stack)):
+        saved = revision.snapshot.services.get(spec.Name)
+        if saved is not None and is_same_release(saved.spec, spec):
+            origin = revision
+        elif revision.state is DeployState.DEPLOYED:
+            break
+    return origin
 
 
 def add_revision(tx: Transaction, revision: StackRevision) -> StackRevision:

@@ -17,6 +17,7 @@ from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision, WatchedService
 from manager.core.objects.task import Task
+from manager.core.orchestrator.crash_loops import MAX_CRASHES
 from manager.core.orchestrator.defaults import SECOND_NS, update_policy
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.updater import is_update_paused, is_updating
@@ -27,6 +28,7 @@ from manager.core.rollout.reasons import is_halted
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.secrets.reload.core.progress import get_ready_ns, is_reloading
+from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_absent
 from manager.stacks.core.diff import is_same_release
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
@@ -34,9 +36,6 @@ from process.printable import sanitize_line
 
 NO_NODE_NS: Final = 30 * SECOND_NS
 """How long a task may wait for a node."""
-
-MAX_CRASHES: Final = 3
-"""A slot whose tasks have failed this often in a row is crashing."""
 
 _MAX_ERRORS: Final = 3
 _ROLLBACK_STATES: Final = (
@@ -70,8 +69,8 @@ def assess_deploy(
     """Return the progress of each service that a deploy, or its rollback, waits for."""
     services = [_assess_service(view, revision, watched, now_ns) for watched in revision.watched]
     if revision.state is DeployState.ROLLING_BACK:
-        services += _iter_stopping_services(view, revision)
-    return services
+        return [*services, *_iter_stopping_services(view, revision)]
+    return [_check_crash_loop(view, revision, service, services, now_ns) for service in services]
 
 
 def has_stalled(view: View | Transaction, service: Service, now_ns: int) -> bool:
@@ -110,6 +109,34 @@ def _assess_service(
         message = describe(rollout).replace(own, f"{own} of the service", 1)
         return replace(progress, state=_get_rollout_state(rollout), message=message)
     return _assess_tasks(view, revision, service, progress, now_ns)
+
+
+def _check_crash_loop(
+    view: View | Transaction,
+    revision: StackRevision,
+    progress: ServiceProgress,
+    services: list[ServiceProgress],
+    now_ns: int,
+) -> ServiceProgress:
+    """Fail a service in a slow crash loop, even if it has been ready."""
+    if progress.state not in (ServiceState.READY, ServiceState.STARTING):
+        return progress
+    service = view.services.require(progress.id)
+    crashes = find_new_crash_loop(view, revision, service, now_ns)
+    if crashes is None:
+        return progress
+    # The revision does not know yet of a service that has become ready just now.
+    others = [s for s in services if s is not progress and s.id not in revision.ready_ids]
+    if any(s.state is ServiceState.READY for s in others) or is_any_absent(
+        view, (s.id for s in others if s.state is ServiceState.STARTING)
+    ):
+        return progress
+    return replace(
+        progress,
+        state=ServiceState.FAILED,
+        message=f"its tasks keep failing: {crashes.error}",
+        errors=_describe_errors(_list_failures(view, revision, service)),
+    )
 
 
 def _judge_change(

@@ -1,0 +1,41 @@
+"""Find a crash loop that a deploy has brought, although the tasks pass their monitor period."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from api.types.tasks import TaskState
+from manager.core.dependencies import describe_unmet_dependencies
+from manager.core.objects.service import Service
+from manager.core.objects.stack import StackRevision
+from manager.core.objects.task import CrashCount
+from manager.core.orchestrator.crash_loops import find_slow_loop, has_outlasted
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+
+
+def find_new_crash_loop(
+    view: View | Transaction, revision: StackRevision, service: Service, now_ns: int
+) -> CrashCount | None:
+    """Return the crashes of a service's slot that has been crashing since the deploy began."""
+    for task in view.tasks.by(service=service.id):
+        crashes = task.crashes and find_slow_loop(task, now_ns)
+        if (
+            crashes
+            and crashes.first_ns >= revision.meta.created_ns
+            # An earlier task may have crashed for lack of a service that has become ready since.
+            and crashes.last_ns - crashes.longest_run_ns > revision.progress_ns
+            and task.spec == service.spec.TaskTemplate
+            and not has_outlasted(task, crashes, now_ns)
+        ):
+            return None if describe_unmet_dependencies(view, service) else crashes
+    return None
+
+
+def is_any_absent(view: View | Transaction, service_ids: Iterable[str]) -> bool:
+    """Return whether one of these services is not there yet for the tasks that may need it."""
+    return any(
+        service.job is not None
+        or all(t.status.State is not TaskState.RUNNING for t in view.tasks.by(service=service.id))
+        for service in filter(None, map(view.services.get, service_ids))
+    )
