@@ -13,9 +13,11 @@ from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
 from manager.autoscale.core.count import is_scaled_automatically
+from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
+from manager.core.releases import has_started
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 
@@ -147,7 +149,16 @@ def check_cycles(tx: Transaction, service: Service) -> None:
 
 
 def describe_unmet_dependencies(view: View | Transaction, service: Service) -> str:
-    """Describe the dependencies that a service's tasks wait for; "" if all are met."""
+    """Describe the dependencies that a service's new tasks wait for; "" if there are none.
+
+    Dependencies order deploys and updates. A release that has run never waits for them again.
+    """
+    unmet = describe_unmet_conditions(view, service)
+    return "" if not unmet or has_started(view, service) else unmet
+
+
+def describe_unmet_conditions(view: View | Transaction, service: Service) -> str:
+    """Describe the dependencies that do not meet their conditions now; "" if all do."""
     return ", ".join(
         f"{dependency.name} to be {dependency.condition}"
         for dependency in parse_dependencies(service.spec)
@@ -177,6 +188,8 @@ def meets_condition(
     """Return whether a service meets the condition; False if the service does not exist."""
     if service is None:
         return False
+    if is_skipped(service):
+        return True
     tasks = view.tasks.by(service=service.id)
     if is_scaled_automatically(service.spec) and not _count_desired_tasks(service, tasks):
         # It starts on demand, which may come only from the tasks that depend on it.
@@ -192,6 +205,12 @@ def meets_condition(
             ]
             completed = sum(task.status.State is TaskState.COMPLETE for task in run_tasks)
             return completed >= max(_count_desired_tasks(service, run_tasks), 1)
+
+
+def is_skipped(service: Service) -> bool:
+    """Return whether a stack's rollback has restored a job without running it."""
+    job = service.job
+    return job is not None and job.is_waiting and SCHEDULE_LABEL not in service.spec.Labels
 
 
 def _count_desired_tasks(service: Service, tasks: Iterable[Task]) -> int:

@@ -8,7 +8,8 @@ from api.compatibility import DRAIN_ORDER
 from manager.access.core.placement import find_scope, restrict_nodes
 from manager.claims.core.labels import is_stateful
 from manager.core.compatibility import is_withheld
-from manager.core.dependencies import describe_unmet_dependencies
+from manager.core.dependencies import LABEL as DEPENDS_ON_LABEL
+from manager.core.dependencies import describe_unmet_conditions
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import RolloutState
@@ -20,6 +21,7 @@ from manager.core.orchestrator.omitted_slots import OmittedSlots, SlotKey
 from manager.core.orchestrator.rebalance import AUTO, LABEL
 from manager.core.orchestrator.slots import is_global
 from manager.core.orchestrator.view import ServiceView, is_refused_by_scheduler
+from manager.core.releases import find_unrecorded_release, has_started, list_unstarted_versions
 from manager.core.rollout.changes import active_rollout, is_latest_update, stable_service
 from manager.core.scheduler.requirements import list_cluster_mounts
 from manager.core.store.additions import FIELDS
@@ -51,6 +53,8 @@ def build_service_view(
     if (is_rebalanced or is_global(service)) and find_scope(view, service) is not None:
         # The orchestrator, and not the scheduler, chooses the nodes of these tasks.
         nodes = {node.id: node for node in restrict_nodes(view, service, nodes.values())}
+    has_dependencies = DEPENDS_ON_LABEL in service.spec.Labels and not service.is_removed
+    unmet = describe_unmet_conditions(view, service) if has_dependencies else ""
     return ServiceView(
         service=service,
         tasks=tasks,
@@ -58,7 +62,9 @@ def build_service_view(
         log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
         history_limit=get_history_limit(view),
         should_rebalance=is_rebalanced,
-        unmet_dependencies="" if service.is_removed else describe_unmet_dependencies(view, service),
+        unmet_dependencies="" if not unmet or has_started(view, service) else unmet,
+        held_versions=list_unstarted_versions(view, service) if unmet else frozenset(),
+        started_release=find_unrecorded_release(view, service) if has_dependencies else "",
         rollout=rollout,
         stable=find_stable_service(view, service),
         aborted_ns=get_abort_time_ns(view, service),

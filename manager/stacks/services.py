@@ -20,6 +20,7 @@ from manager.cluster.services.update import (
     with_new_spec,
 )
 from manager.core.compatibility import get_level
+from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dependencies import Condition, meets_condition
 from manager.core.features import FeatureUnavailable, WriteRequest, find_missing_feature
 from manager.core.objects.rollout import RolloutState
@@ -82,18 +83,20 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
 def restore_service(changeset: Changeset, saved: SavedService) -> None:
     """Return a service to a saved spec by its rollback config, without a canary.
 
-    A job that has completed does not run again: repeating a migration could destroy data.
+    A job gets its spec, but does not run: an old migration could destroy newer data.
     Errors:  those of `roll_back_service`.
     """
     tx = changeset.tx
     service = _find_service(changeset, saved.spec.Name)
     if service is None:
         _create(changeset, saved)
+        created = tx.services.require(changeset.created_ids[-1])
+        tx.services.update(_without_new_run(created))
         return
     spec = keep_count(service, resolve_networks(tx, saved.spec))
     spec = keep_equivalent_tasks(service.spec, spec)
     fields = _diff(tx, service.spec, spec)
-    if not fields and not has_stalled(tx, service, tx.now_ns):
+    if not fields and (service.job is not None or not has_stalled(tx, service, tx.now_ns)):
         _watch_if_updating(changeset, service)
         return
     check_replacement(tx, service, spec)
@@ -104,8 +107,10 @@ def restore_service(changeset: Changeset, saved: SavedService) -> None:
     )
     if service.job is None:
         restored = replace(restored, update_status=manual_rollback_status(tx.now_ns))
-    elif meets_condition(tx, service, Condition.COMPLETE):
+    elif meets_condition(tx, replace(restored, job=service.job), Condition.COMPLETE):
         restored = replace(restored, job=service.job)
+    else:
+        restored = _without_new_run(restored)
     rollout = active_rollout(tx, service.id)
     restored = tx.services.update(restored)
     record_revision(tx, service, restored, changeset.author)
@@ -155,6 +160,13 @@ def _create(changeset: Changeset, saved: SavedService) -> None:
     changeset.record("service", name, "create")
     changeset.created_ids.append(service_id)
     changeset.watch(service_id)
+
+
+def _without_new_run(service: Service) -> Service:
+    """Return a job whose new run has no tasks, and counts as complete. A schedule stays."""
+    if service.job is None or SCHEDULE_LABEL in service.spec.Labels:
+        return service
+    return replace(service, job=replace(service.job, is_waiting=True))
 
 
 def _watch_if_updating(changeset: Changeset, service: Service) -> None:

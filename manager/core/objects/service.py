@@ -14,7 +14,8 @@ from manager.core.objects.meta import StoredObject
 class JobRun(Struct, frozen=True, gc=False, kw_only=True):
     """The current run of a job. Tasks of earlier runs do not count towards its completion.
 
-    is_waiting:     the job has a cron schedule, and has not run yet.
+    is_waiting:     the run has no tasks: the job's cron schedule has not been due yet, or a
+                    stack's rollback has skipped a job without a schedule.
     considered_ns:  the time up to which the cron schedule has been evaluated.
     """
 
@@ -66,3 +67,5 @@ class Service(StoredObject, frozen=True, kw_only=True):
     """Read it with `get_owner`."""
     confinement: Confinement = Confinement.NONE
     """Nodes apply it to the volumes and images of tasks, which managers do not know."""
+    started_releases: list[str] = field(default_factory=list)
+    """The last releases that ran, if the service has dependencies: see core/releases.py."""

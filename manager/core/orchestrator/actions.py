@@ -71,6 +71,13 @@ class RollBack(Struct, frozen=True):
     status: UpdateStatus
 
 
+class RecordRelease(Struct, frozen=True):
+    """Store that a release of a service has run."""
+
+    service_id: str
+    release: str
+
+
 Action = (
     CreateTask
     | SetDesiredState
@@ -81,6 +88,7 @@ Action = (
     | DeleteService
     | SetUpdateStatus
     | RollBack
+    | RecordRelease
 )
 
 

@@ -19,6 +19,7 @@ from manager.core.orchestrator.actions import (
     CreateTask,
     DeleteService,
     DeleteTask,
+    RecordRelease,
     RejectTask,
     ReloadTask,
     RollBack,
@@ -26,6 +27,7 @@ from manager.core.orchestrator.actions import (
     SetUpdateStatus,
     SetWaitReason,
 )
+from manager.core.releases import with_started_release
 from manager.core.revisions import delete_revisions, record_revision
 from manager.core.store.transaction import Transaction
 from manager.core.task_state import apply_status
@@ -114,7 +116,7 @@ def _delete_task(tx: Transaction, task_id: str) -> None:
 
 
 def _apply_service_action(
-    tx: Transaction, action: DeleteService | SetUpdateStatus | RollBack
+    tx: Transaction, action: DeleteService | SetUpdateStatus | RollBack | RecordRelease
 ) -> None:
     service = tx.services.get(action.service_id)
     if service is None:
@@ -125,6 +127,8 @@ def _apply_service_action(
             delete_revisions(tx, service.id)
         case SetUpdateStatus(_, status):
             tx.services.update(replace(service, update_status=status))
+        case RecordRelease(_, release):
+            tx.services.update(with_started_release(service, release))
         case RollBack(_, status):
             assert service.previous_spec is not None, (
                 "a rollback is planned only with a previous spec"

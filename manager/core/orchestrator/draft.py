@@ -150,6 +150,30 @@ class ServiceDraft:
         stable = self.view.stable
         return self.service if stable is None or self._sides.is_canary(task) else stable
 
+    def is_held(self, spec_version: int) -> bool:
+        """Return whether the tasks of a spec version wait for the service's dependencies."""
+        if spec_version == self.service.spec_version:
+            return bool(self.view.unmet_dependencies)
+        return spec_version in self.view.held_versions
+
+    def successor_for(self, task: Task) -> Service:
+        """Return the version of the service that restarts a task, or moves it to another node.
+
+        While an update waits for dependencies, that is the task's own, so that the old release
+        keeps serving.
+        """
+        service = self.service
+        is_update_held = self.view.unmet_dependencies and service.job is None
+        if not is_update_held or self.view.stable is not None or self.is_held(task.spec_version):
+            return self.service_for(task)
+        spec = replace(
+            service.spec,
+            TaskTemplate=task.spec,
+            Labels=task.service_labels,
+            EndpointSpec=task.endpoint.Spec,
+        )
+        return replace(service, spec=spec, spec_version=task.spec_version)
+
     @cached_property
     def _sides(self) -> SideClassifier:
         stable = self.view.stable
@@ -195,12 +219,12 @@ class ServiceDraft:
     ) -> None:
         """Plan a new task in a slot or on a node, from the given `version` of the service.
 
-        During a rollout, `version` defaults to the stable service. While the service has unmet
-        dependencies, the task stays in READY.
+        During a rollout, `version` defaults to the stable service. A task that waits for
+        dependencies stays in READY.
         """
-        if self.view.unmet_dependencies:
-            desired = TaskState.READY
         task = self._get_template(version or self.view.stable or self.service)
+        if self.is_held(task.spec_version):
+            desired = TaskState.READY
         if self.view.rollout is not None and version is self.service:
             task = _with_port_timeout(task, self.view.rollout)
         elif drained_node_id and desired is TaskState.RUNNING:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from manager.core.orchestrator.actions import DeleteService, ReconcilePlan
+from manager.core.orchestrator.actions import DeleteService, ReconcilePlan, RecordRelease
 from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.duplicates import stop_duplicates
 from manager.core.orchestrator.ending_leases import replace_ending_tasks
@@ -53,6 +53,8 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     if not is_global and view.service.job is None:
         move_drained_tasks(draft)
     start_waiting_tasks(draft)
+    if view.started_release:
+        draft.add_action(RecordRelease(view.service.id, view.started_release))
     return draft.plan()
 
 

@@ -55,8 +55,16 @@ def restart_tasks(draft: ServiceDraft) -> None:
     In a rollout, a canary task is replaced by a canary task, and a stable task by a stable task.
     """
     for tasks in draft.slots().values():
-        for side in draft.split_by_side(tasks):
+        for side in _split_slot(draft, tasks):
             _restart_slot(draft, side)
+
+
+def _split_slot(draft: ServiceDraft, tasks: list[Task]) -> list[list[Task]]:
+    """Group the tasks that stand in for each other. One that waits for dependencies serves none."""
+    if not draft.view.unmet_dependencies or draft.view.stable is not None:
+        return draft.split_by_side(tasks)
+    held = [task for task in tasks if draft.is_held(task.spec_version)]
+    return [[task for task in tasks if task not in held], held]
 
 
 def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
@@ -129,7 +137,7 @@ def start_waiting_tasks(draft: ServiceDraft) -> None:
         for task in tasks:
             if task.desired_state is not TaskState.READY:
                 continue
-            if draft.view.unmet_dependencies:
+            if draft.is_held(task.spec_version):
                 _explain_wait(draft, task)
                 continue
             if _must_wait(draft, task, tasks):
@@ -140,7 +148,8 @@ def start_waiting_tasks(draft: ServiceDraft) -> None:
 def _explain_wait(draft: ServiceDraft, task: Task) -> None:
     """Show the missing dependency in `docker service ps`, if nothing else delays the task."""
     reason = f"waits for {draft.view.unmet_dependencies}"
-    if task.status.State is TaskState.READY and task.status.Err != reason:
+    is_news = draft.view.unmet_dependencies and task.status.Err != reason
+    if task.status.State is TaskState.READY and is_news:
         draft.add_action(SetWaitReason(task.id, reason))
 
 
@@ -201,7 +210,7 @@ def _has_node_for_replacement(draft: ServiceDraft, task: Task) -> bool:
 
 
 def _restart(draft: ServiceDraft, task: Task) -> None:
-    policy, version = restart_policy(task.spec), draft.service_for(task)
+    policy, version = restart_policy(task.spec), draft.successor_for(task)
     has_same_spec = task.spec_version == version.spec_version
     restart_times_ns = (
         [*task.restart_times_ns, draft.now_ns][-MAX_RESTART_HISTORY:] if has_same_spec else []
@@ -243,7 +252,7 @@ def _exited_early(task: Task) -> bool:
 
 def reschedule(draft: ServiceDraft, task: Task, desired: TaskState) -> None:
     """Replace a task on another node immediately; this does not count as an attempt."""
-    version = draft.service_for(task)
+    version = draft.successor_for(task)
     has_same_spec = task.spec_version == version.spec_version
     node = draft.nodes.get(task.node_id)
     is_drained = node is not None and node.drain is not None and node.drain.state.is_active

@@ -25,7 +25,9 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     log_driver:          the cluster's default log driver.
     history_limit:       ended tasks kept per slot; a negative number keeps all.
     should_rebalance:    running tasks may be moved to balance the load.
-    unmet_dependencies:  describes the dependencies that block all task starts; "" if none.
+    unmet_dependencies:  describes the dependencies that block the current spec's tasks; "" if none.
+    held_versions:       the earlier spec versions whose tasks wait for dependencies too.
+    started_release:     the current release, if it has run and the service should store that.
     rollout, stable:     during a rollout, its state and the service with its stable spec.
     aborted_ns:          when a global service's rollout was aborted, if that was its last update.
     blocked_update:      why a start-first update cannot proceed; "" if it can.
@@ -42,6 +44,8 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     history_limit: int = 5
     should_rebalance: bool = False
     unmet_dependencies: str = ""
+    held_versions: frozenset[int] = frozenset()
+    started_release: str = ""
     rollout: Rollout | None = None
     stable: Service | None = None
     aborted_ns: int = 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from api.label_values import unquote
 from api.types.tasks import TaskState
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
-from manager.core.dependencies import find_service
+from manager.core.dependencies import find_service, is_skipped
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_stale
@@ -21,7 +21,7 @@ _SMOKE_LABEL = "skep.rollout.smoke"
 
 def count_wanted_tasks(view: View | Transaction, service: Service) -> int:
     """Return how many tasks must run, or complete, for a deploy of the service to succeed."""
-    if service.job is not None and _runs_on_demand(view, service):
+    if service.job is not None and (is_skipped(service) or _runs_on_demand(view, service)):
         return 0
     if is_global(service):
         return len(list_eligible_node_ids(view, service))

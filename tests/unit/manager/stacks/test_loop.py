@@ -184,13 +184,15 @@ def test_rollback_does_not_repeat_a_completed_job(shop: Shop) -> None:
     assert shop.images == {"m": [], "web": V1}
 
 
-def test_rollback_runs_the_old_job_for_services_that_depend_on_it(shop: Shop) -> None:
+def test_rollback_does_not_run_the_old_job_after_the_new_one_has_failed(shop: Shop) -> None:
     waits = {"skep.depends_on": "m:complete"}
     shop.deploy(stack(service("m", "v1", job(1)), service("web", labels=waits)))
 
     state = shop.deploy(stack(service("m", BROKEN, job(1)), service("web", "v2", labels=waits)))
 
     assert (state, shop.images) == (S.ROLLED_BACK, {"m": [], "web": V1})
+    runs = shop.view.tasks.by(service=shop.get("m").id)
+    assert [t.job_iteration for t in runs if t.spec.ContainerSpec.Image == "v1"] == [0]
 
 
 def test_deploy_does_not_wait_for_a_smoke_test_outside_of_its_rollout(shop: Shop) -> None:
