@@ -329,6 +329,11 @@ CORRECTIONS: Final = (
         "is an error of `skep status`, and fails a deploy that is still in progress",
     ),
     _for_all_levels(
+        "the reason of a failed deploy",
+        "is repeated in the progress, and for each task",
+        "is printed once, above the failed tasks and their last output",
+    ),
+    _for_all_levels(
         "a change of autolock or of a node's role",
         "returns when it is stored",
         "returns when it has taken effect",

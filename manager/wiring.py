@@ -255,8 +255,11 @@ def _wire(
         options.socket.with_name("sigstore"),
         clock,
     )
+    tunnels = Tunnels(
+        options.advertise, partial(order_dial, lambda: consensus.leader_address, open_channel)
+    )
     leader = CurrentLeaderServices(
-        _create_leader_env(node_id, store, status, issuer, image_verifier, clock, load)
+        _create_leader_env(node_id, store, status, issuer, image_verifier, clock, load, tunnels)
     )
     cluster_env = ClusterEnv(
         node_id=node_id,
@@ -288,9 +291,6 @@ def _wire(
         metrics=metrics,
         clock=clock,
         read_disk_gauges=partial(read_disk_gauges, options.state_dir),
-    )
-    tunnels = Tunnels(
-        options.advertise, partial(order_dial, lambda: consensus.leader_address, open_channel)
     )
     app = _create_app(cluster_env, manager_env, client, tunnels, access, load)
     return ManagerComponents(
@@ -328,6 +328,7 @@ def _create_leader_env(
     image_verifier: LazyImageVerifier,
     clock: Clock,
     load: LoadMonitor,
+    tunnels: Tunnels,
 ) -> LeaderEnv:
     return LeaderEnv(
         node_id=node_id,
@@ -342,6 +343,7 @@ def _create_leader_env(
         unreachable_managers=status.unreachable_managers,
         is_host_up=is_host_up,
         keep_verifier_ready=image_verifier.keep_ready,
+        open_stream=tunnels.open,
     )
 
 

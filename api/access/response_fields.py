@@ -316,6 +316,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "StackPlan": classify("Stack ID", Warnings=MESSAGE, Errors=MESSAGE),
         "StackDeployResponse": classify(Warnings=MESSAGE),
         "StackHistoryEntry": classify("Summary Author CreatedAt EndedAt", Reason=MESSAGE, Errors=MESSAGE),
+        "FailedTask": classify("Name Node", Error=MESSAGE, Log=LOGS, HealthOutput=LOGS, Note=MESSAGE),
         "StackServiceStatus": classify("Name Image", Message=MESSAGE),
         "StackStatus": classify("Name"),
     },

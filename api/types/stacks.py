@@ -192,6 +192,22 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     Errors: list[str]
 
 
+class FailedTask(Struct, frozen=True, kw_only=True):
+    """A task that made a deploy fail, as it was just before the rollback.
+
+    Log: its last lines, cut, and with the values of its secrets masked.
+    HealthOutput: the same for its last health check, if that has failed.
+    Note: why output is missing.
+    """
+
+    Name: str
+    Node: str
+    Error: str = ""
+    Log: str = ""
+    HealthOutput: str = ""
+    Note: str = ""
+
+
 class StackServiceStatus(Struct, frozen=True, kw_only=True):
     """A service of a stack. State is null unless a deploy in progress has changed the service.
 
@@ -207,9 +223,13 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
 
 
 class StackStatus(Struct, frozen=True, kw_only=True):
-    """A stack. Revision is null if only `docker stack deploy` has deployed it."""
+    """A stack. Revision is null if only `docker stack deploy` has deployed it.
+
+    FailedTasks: those of the revision; a list of stacks leaves them out.
+    """
 
     Name: str
     Revision: StackHistoryEntry | None
     Services: list[StackServiceStatus]
     Defaults: StackDefaults = StackDefaults.V0_3
+    FailedTasks: list[FailedTask] = field(default_factory=list)

@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Iterator, Sequence
 
 from api.types.stacks import StackHistoryEntry, StackStatus
-from client.command import Command
+from client.command import Command, UsageError
 from client.commands.stack_format import format_result, format_service_state
 from client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
 from client.connection.api_client import api_path, connect
@@ -61,15 +61,23 @@ def _show_history(args: argparse.Namespace) -> int:
 def _add_status_arguments(parser: argparse.ArgumentParser) -> None:
     add_stack_argument(parser)
     parser.add_argument("-w", "--watch", action="store_true", help="wait until the deploy ends")
+    parser.add_argument(
+        "--revision", type=int, metavar="N", help="show this revision instead of the newest"
+    )
     add_wait_flags(parser)
     add_format_flags(parser, quiet_help="print only the state; in a wait, only failures")
 
 
 def _show_status(args: argparse.Namespace) -> int:
-    api = connect(args)
+    if args.revision is not None and args.revision < 1:
+        raise UsageError("--revision needs a revision number: they count from 1")
+    api, number = connect(args), args.revision or 0
+    path, query = api_path("stacks", args.stack), {"revision": number} if number else {}
     if args.watch or args.until_paused or args.timeout is not None:
-        return watch_deploy(api, args, args.stack)
-    status = api.get(api_path("stacks", args.stack), StackStatus)
+        if number:  # the wait would take a missing revision for a removed stack
+            api.get(path, StackStatus, query=query)
+        return watch_deploy(api, args, args.stack, number)
+    status = api.get(path, StackStatus, query=query)
     state = "none" if status.Revision is None else status.Revision.State
     print_object(args, status, [state] if args.quiet else _format_status(status))
     return ExitCode.OK
@@ -79,7 +87,7 @@ def _format_status(status: StackStatus) -> Iterator[str]:
     if status.Revision is None:
         yield f"Stack {status.Name} has no revisions: `skep stack deploy` takes it over."
     else:
-        yield from format_result(status.Name, status.Revision)
+        yield from format_result(status.Name, status.Revision, status.FailedTasks)
     rows = [
         (
             s.Name,

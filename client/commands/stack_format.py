@@ -10,6 +10,7 @@ from api.types.stacks import (
     ABORTED_BY,
     IMAGE_LABEL,
     DeployState,
+    FailedTask,
     FieldChange,
     ServiceState,
     StackChange,
@@ -18,6 +19,7 @@ from api.types.stacks import (
     StackServiceStatus,
     TaskForecast,
 )
+from client.commands.stack_failures import format_failures
 from client.output.terminal import Color, colored
 
 _MARKS: Mapping[str, tuple[str, Color]] = {
@@ -71,12 +73,19 @@ def format_changes(changes: Sequence[StackChange]) -> Iterator[str]:
                 yield f"    {_format_field(field)}"
 
 
-def format_result(stack: str, revision: StackHistoryEntry) -> list[str]:
-    """Return the state of a revision with its reason, and the errors of its tasks."""
+def format_state(stack: str, revision: StackHistoryEntry) -> str:
+    """Return the state of a revision, as the start of a sentence."""
     results = _ABORTED_RESULTS if revision.Reason.startswith(ABORTED_BY) else _RESULTS
-    text = f"Revision {revision.Number} of stack {stack} {results[revision.State]}"
+    return f"Revision {revision.Number} of stack {stack} {results[revision.State]}"
+
+
+def format_result(
+    stack: str, revision: StackHistoryEntry, tasks: Sequence[FailedTask]
+) -> list[str]:
+    """Return the state of a revision with its reason, and its failed tasks."""
+    text = format_state(stack, revision)
     headline = f"{text}: {revision.Reason}" if revision.Reason else f"{text}."
-    return [headline, *(f"  {error}" for error in revision.Errors)]
+    return [headline, *format_failures(revision, tasks)]
 
 
 def format_service_state(service: StackServiceStatus) -> str:

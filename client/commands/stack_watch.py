@@ -6,8 +6,8 @@ import argparse
 import re
 
 from api.errors import NotFound
-from api.types.stacks import DeployState, ServiceState, StackStatus
-from client.commands.stack_format import format_result, format_service_state
+from api.types.stacks import DeployState, ServiceState, StackServiceStatus, StackStatus
+from client.commands.stack_format import format_result, format_service_state, format_state
 from client.connection.api_client import ApiClient, ErrorResponse, api_path
 from client.exit_codes import ExitCode
 from client.output.progress import Progress
@@ -78,8 +78,8 @@ class _DeployWatch:
         if revision is None:
             raise NotFound(f"stack {self._stack} has no revisions: use `skep stack deploy`")
         self._number = revision.Number
-        summary = format_result(self._stack, revision)
-        lines = [f"{s.Name}: {format_service_state(s)}" for s in status.Services if s.State]
+        summary = format_result(self._stack, revision, status.FailedTasks)
+        lines = [_format_progress(service) for service in status.Services if service.State]
         hints = [
             f"Run `skep rollout {'promote' if s.State is ServiceState.PAUSED else 'resume'} "
             f"{s.Name}` to continue, or `skep stack rollback {self._stack}`."
@@ -88,10 +88,12 @@ class _DeployWatch:
         ]
         exit_code = self._get_exit_code(status, revision.State)
         if exit_code is not None:
-            is_denied = exit_code is ExitCode.FAILED and any(map(_PULL_DENIED.search, summary))
+            errors = [revision.Reason, *revision.Errors]
+            is_denied = exit_code is ExitCode.FAILED and any(map(_PULL_DENIED.search, errors))
             self.result = [*summary, *hints, *([_AUTH_HINT] if is_denied else [])]
         elif revision.State is DeployState.ROLLING_BACK:
-            lines.insert(0, summary[0])
+            self.result = summary  # for a wait that ends before the rollback does
+            lines.insert(0, f"{format_state(self._stack, revision)}.")
         elif revision.State is DeployState.PAUSED:
             lines += hints
         progress.report(status, *([revision.State] if self._is_formatted else []), *lines)
@@ -103,3 +105,9 @@ class _DeployWatch:
         if any(service.State is ServiceState.HALTED for service in status.Services):
             return ExitCode.HALTED
         return ExitCode.OK if state is DeployState.PAUSED and self._until_paused else None
+
+
+def _format_progress(service: StackServiceStatus) -> str:
+    """Return a service's line. The reason of a failure is left to the result."""
+    has_failed = service.State in (ServiceState.FAILED, ServiceState.CRASHING)
+    return f"{service.Name}: {service.State if has_failed else format_service_state(service)}"

@@ -39,6 +39,7 @@ from manager.secrets.core.names import is_older_version
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.retention_loop import RetentionLoop
 from manager.store.replicated_store import ReplicatedStore
+from manager.tunnel.tunnels import OpenStream
 from process.clock import Clock
 from process.lazy_imports import lazy_imports, load
 
@@ -55,6 +56,7 @@ def create_service_loops(
     now_ns: Callable[[], int],
     metrics_provider: MetricsProvider,
     monitor: RolloutMonitor,
+    open_stream: OpenStream,
 ) -> Mapping[str, Loop]:
     """Return the loops of one term, by name. `now_ns` returns the wall-clock time."""
     reports, connections, check_results = (
@@ -93,7 +95,7 @@ def create_service_loops(
             store,
             STACK_REVISIONS,
             lambda _: True,
-            partial(_run_stacks, store, clock, now_ns),
+            partial(_run_stacks, store, clock, now_ns, open_stream),
         ),
         "renewals": partial(
             run_on_demand,
@@ -128,9 +130,11 @@ async def record_rollout_series(
     await series_loop.SeriesLoop(store, clock, now_ns, monitor, inherited).run()
 
 
-async def _run_stacks(store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int]) -> None:
+async def _run_stacks(
+    store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int], open_stream: OpenStream
+) -> None:
     await load(stack_loop)
-    await stack_loop.StackLoop(store, clock, now_ns).run()
+    await stack_loop.StackLoop(store, clock, now_ns, open_stream).run()
 
 
 async def _run_renewals(store: ReplicatedStore, clock: Clock) -> None:

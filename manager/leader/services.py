@@ -45,6 +45,7 @@ from manager.stats.loop import StatsLoop
 from manager.store.replicated_store import ReplicatedStore
 from manager.trust.standby import run_verifier_standby
 from manager.tunnel.broker import NodeBroker
+from manager.tunnel.tunnels import OpenStream
 from process.clock import Clock
 from process.lazy_imports import lazy_imports, load
 
@@ -78,6 +79,7 @@ class LeaderEnv:
     unreachable_managers: Callable[[], Collection[str]]
     is_host_up: Callable[[str], Awaitable[bool]]
     keep_verifier_ready: Callable[[], Awaitable[None]]
+    open_stream: OpenStream
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -170,7 +172,9 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "verifier": partial(run_verifier_standby, store, env.keep_verifier_ready),
             "autoscale": autoscaling.run,
             "certificates": certificates.run,
-            **create_service_loops(store, clock, store.now_ns, env.metrics_provider, monitor),
+            **create_service_loops(
+                store, clock, store.now_ns, env.metrics_provider, monitor, env.open_stream
+            ),
         },
     )
 

@@ -7,6 +7,7 @@
     changeset.py     collect the changes, warnings and faults of those writes
     transitions.py   start a revision; carry out the state machine's decisions
     loop.py          run the state machine (core/machine.py) on the leader
+    task_output.py   read the last output of failed tasks; core/masking.py hides their secrets
     status.py        list stacks, their progress and their history
     logs.py          read the merged log of a stack's services
 

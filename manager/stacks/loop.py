@@ -20,12 +20,15 @@ from manager.core.store.watch import WatchFilter
 from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
+from manager.stacks.core.failed_tasks import is_failure, select_failed_tasks
 from manager.stacks.core.history import delete_history_if_empty, find_latest
 from manager.stacks.core.machine import advance
 from manager.stacks.core.members import list_services
 from manager.stacks.core.progress import assess_deploy
+from manager.stacks.task_output import read_failed_tasks
 from manager.stacks.transitions import advance_deploy
 from manager.store.replicated_store import ReplicatedStore
+from manager.tunnel.tunnels import OpenStream
 from process.clock import Clock
 from process.time_slice import TimeSlice
 
@@ -40,7 +43,14 @@ _NS_PER_S = 1e9
 class StackLoop:
     """Drives each deploy's state machine. `now_ns` returns the wall-clock time."""
 
-    def __init__(self, store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int]) -> None:
+    def __init__(
+        self,
+        store: ReplicatedStore,
+        clock: Clock,
+        now_ns: Callable[[], int],
+        open_stream: OpenStream,
+    ) -> None:
+        self._open_stream = open_stream
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
@@ -93,14 +103,21 @@ class StackLoop:
                 await self._expire(stack, revision.progress_ns + EMPTY_STACK_RETENTION_NS - now_ns)
             return
         self._active_stacks.add(stack)
-        advanced, due_ns = advance(revision, assess_deploy(view, revision, now_ns), now_ns)
+        services = assess_deploy(view, revision, now_ns)
+        advanced, due_ns = advance(revision, services, now_ns)
         self._queue.cool_down(stack, started_s, self._clock.now_s())
         if due_ns:
             self._wake_in(stack, due_ns - now_ns)
         if advanced.state is not revision.state:
             log.info("stack.changed", stack=stack, state=advanced.state, reason=advanced.reason)
+        failed_tasks = None
+        if is_failure(revision, advanced):  # the rollback removes the tasks of new services
+            tasks = select_failed_tasks(view, revision, services)
+            failed_tasks = await read_failed_tasks(self._open_stream, self._clock, view, tasks)
         if advanced is not revision:
-            await self._store.update(partial(advance_deploy, stack=stack))
+            await self._store.update(
+                partial(advance_deploy, stack=stack, failed_tasks=failed_tasks)
+            )
             self._queue.add(stack)
 
     async def _expire(self, stack: str, remaining_ns: int) -> None:

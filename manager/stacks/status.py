@@ -72,7 +72,8 @@ def _inspect(view: View, now_ns: int, stack: str, number: int, counts: _TaskCoun
     revision = next((r for r in reversed(revisions) if number in (0, r.number)), None)
     if revision is None and number:
         raise NotFound(f"stack {stack} has no revision {number}")
-    return _describe(view, now_ns, stack, revision, counts)
+    status = _describe(view, now_ns, stack, revision, counts)
+    return status if revision is None else replace(status, FailedTasks=revision.failed_tasks)
 
 
 def list_history(env: ClusterEnv, stack: str) -> list[StackHistoryEntry]:

@@ -8,7 +8,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from api.errors import SkepError
-from api.types.stacks import DeployState
+from api.types.stacks import DeployState, FailedTask
 from manager.cluster.networks.remove import delete_network
 from manager.cluster.secrets_and_configs import check_unused
 from manager.cluster.services.remove import delete_service
@@ -23,6 +23,7 @@ from manager.secrets.core.versions import remove_version, retire_version
 from manager.stacks.apply import apply_baseline
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import get_kind
+from manager.stacks.core.failed_tasks import is_failure
 from manager.stacks.core.history import (
     add_revision,
     find_latest,
@@ -78,11 +79,18 @@ def start_revision(
     return add_revision(tx, revision)
 
 
-def advance_deploy(tx: Transaction, stack: str) -> None:
-    """Take the next step of a stack's deploy, if one is due."""
+def advance_deploy(tx: Transaction, stack: str, failed_tasks: list[FailedTask] | None) -> None:
+    """Take the next step of a stack's deploy, if one is due.
+
+    failed_tasks: None unless the caller has foreseen a failure, which has to wait for them.
+    """
     revision = find_latest(tx, stack)
     if revision is not None and not revision.state.is_final:
         advanced, _ = advance(revision, assess_deploy(tx, revision, tx.now_ns), tx.now_ns)
+        if is_failure(revision, advanced):
+            if failed_tasks is None:
+                return
+            advanced = replace(advanced, failed_tasks=[*revision.failed_tasks, *failed_tasks])
         if advanced is not revision:
             store_revision(tx, revision, advanced)
 

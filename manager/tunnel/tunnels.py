@@ -12,6 +12,9 @@ from process.notifier import Notifier
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import Multiplexer, TunnelStream
 
+OpenStream = Callable[[str, RequestHead], Awaitable[TunnelStream]]
+"""`Tunnels.open`."""
+
 MAX_STREAMS_PER_NODE = 1000
 # Long enough for an election, and for the node to register with the new leader.
 _ORDER_TIMEOUT_S = 4.0

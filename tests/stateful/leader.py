@@ -22,6 +22,7 @@ from process.lazy_imports import load_all
 from tests.fakes.metrics_provider import FakeMetricsProvider
 from tests.fakes.proposer import FakeProposer
 from tests.fakes.small_cluster import SmallCluster
+from tests.fakes.tunnels import FakeTunnels
 from tests.fakes.vault import FakeVault
 from tests.stateful.virtual_time import VirtualLoop
 
@@ -53,6 +54,7 @@ class Leader(SmallCluster):
         self.env = replace(self.env, store=self.store)
         self.metrics = FakeMetricsProvider(backlog=20)
         self.vault = FakeVault()
+        self.tunnels = FakeTunnels()
         self._snapshot: tuple[list[bytes], int] | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._spawn(self.store.run(self.log))
@@ -66,7 +68,9 @@ class Leader(SmallCluster):
         self.reports = GatewayReports()
         monitor = RolloutMonitor(self.reports, self.sessions.connections, CheckResultCache())
         self.env = replace(self.env, rollout_monitor=lambda: monitor)
-        loops = create_service_loops(store, clock, store.now_ns, self.metrics, monitor)
+        loops = create_service_loops(
+            store, clock, store.now_ns, self.metrics, monitor, self.tunnels.open
+        )
         autoscaling = AutoscaleLoop(store, clock, self.sessions.stats, self.reports, self.metrics)
         self.env = replace(self.env, scaling_evaluations=lambda: autoscaling.evaluations)
         self._spawn(autoscaling.run())
@@ -92,6 +96,7 @@ class Leader(SmallCluster):
         """Return a manager that has only the state that this one has replicated."""
         other = Leader(self.clock)
         other._snapshot, other.metrics, other.vault = self._snapshot, self.metrics, self.vault
+        other.tunnels = self.tunnels
         if self._snapshot is not None:
             chunks, other.log.index = self._snapshot
             other.store.load(chunks)(other.log.index)

@@ -7,7 +7,7 @@ from msgspec import Struct, field
 from api.types.access import Entitlement
 from api.types.cluster_networks import NetworkSpec
 from api.types.services import ServiceSpec
-from api.types.stacks import DeployState, StackDefaults
+from api.types.stacks import DeployState, FailedTask, StackDefaults
 from manager.core.objects.meta import StoredObject
 
 
@@ -46,6 +46,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
 
     snapshot:  the stack as deployed; empty once the deploy has failed.
     errors:    the errors of the tasks that made the deploy fail.
+    failed_tasks:  some of those tasks, with their last output.
     defaults:  the stack's defaults from this revision on, whatever its result.
 
     The other fields are cleared when the deploy ends:
@@ -66,6 +67,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     state: DeployState = DeployState.DEPLOYING
     reason: str = ""
     errors: list[str] = field(default_factory=list)
+    failed_tasks: list[FailedTask] = field(default_factory=list)
     snapshot: StackSnapshot = field(default_factory=StackSnapshot)
     baseline: StackSnapshot = field(default_factory=StackSnapshot)
     watched: list[WatchedService] = field(default_factory=list)

@@ -50,6 +50,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Network: {"owner": 3},
     Node: {"gateway_networks": 3, "drain": 3},
     StackRevision: {
+        "failed_tasks": 4,
         "defaults": 4,
     },
     Volume: {"publications": 3, "open_call": 3, "error": 3},

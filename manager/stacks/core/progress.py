@@ -96,7 +96,7 @@ def _assess_service(
         )
     is_changed = service.spec_version != watched.spec_version
     if is_changed and (verdict := _judge_change(view, revision, service)):
-        errors = _describe_errors(_list_failures(view, revision, service))
+        errors = _describe_errors(list_failures(view, revision, service))
         return replace(progress, state=verdict[0], message=verdict[1], errors=errors)
     if watched.id in revision.ready_ids:
         return progress
@@ -135,7 +135,7 @@ def _check_crash_loop(
         progress,
         state=ServiceState.FAILED,
         message=f"its tasks keep failing: {crashes.error}",
-        errors=_describe_errors(_list_failures(view, revision, service)),
+        errors=_describe_errors(list_failures(view, revision, service)),
     )
 
 
@@ -176,7 +176,7 @@ def _assess_tasks(
     slots = group_slots(view, service, now_ns).values()
     tasks = [task for slot in slots for task in slot if not is_outdated(view, service, task)]
     replaced = [slot[-1] for slot in slots if not any(is_outdated(view, service, t) for t in slot)]
-    failures = [t for t in _list_failures(view, revision, service) if _is_current(view, service, t)]
+    failures = [t for t in list_failures(view, revision, service) if _is_current(view, service, t)]
     policy = update_policy(service.spec, is_rollback=revision.state is DeployState.ROLLING_BACK)
     started = [task for task in replaced if _has_succeeded(view, task, revision, now_ns)]
     monitored_ns = [get_ready_ns(t) + policy.monitor_ns for t in started if not t.ended_ns]
@@ -215,14 +215,14 @@ def _find_obstacle(
         return ServiceState.FAILED, service.update_status.Message
     for task in failures:
         if is_finished(task, now_ns):
-            return ServiceState.FAILED, f"a task failed: {_get_error(task)}"
+            return ServiceState.FAILED, f"a task failed: {get_error(task)}"
     if pending is not None and now_ns >= pending.meta.updated_ns + NO_NODE_NS:
         return ServiceState.FAILED, pending.status.Err
     for task in failures:
         earlier = task.attempt if service.job is not None else task.consecutive_early_exits
         # A crash from before the last service became ready may have been for lack of that service.
         if earlier + 1 >= MAX_CRASHES and task.ended_ns > revision.progress_ns:
-            return ServiceState.CRASHING, f"its tasks keep failing: {_get_error(task)}"
+            return ServiceState.CRASHING, f"its tasks keep failing: {get_error(task)}"
     if dependencies := describe_unmet_dependencies(view, service):
         return ServiceState.WAITING, f"waits for {dependencies}"
     return None
@@ -249,6 +249,8 @@ def _describe_start(
     if not waiting:
         return text
     status = max((task.status for task in waiting), key=lambda status: bool(status.Err))
+    if status.State is TaskState.FAILED:  # the deploy's result has the error
+        return f"{text}; one has failed"
     return f"{text}; {status.Err or f'one is {status.State.value}'}"
 
 
@@ -272,7 +274,7 @@ def _is_current(view: View | Transaction, service: Service, task: Task) -> bool:
     return task.job_iteration == iteration and not is_outdated(view, service, task)
 
 
-def _list_failures(
+def list_failures(
     view: View | Transaction, revision: StackRevision, service: Service
 ) -> list[Task]:
     """Return the tasks that have exited during the deploy and should not have, newest first."""
@@ -315,12 +317,13 @@ def _iter_stopping_services(
 
 def _describe_errors(failures: list[Task]) -> tuple[str, ...]:
     """Return one line for each distinct error."""
-    by_error = {_get_error(task): task for task in reversed(failures)}
+    by_error = {get_error(task): task for task in reversed(failures)}
     lines = [sanitize_line(f"{task.name}: {error}") for error, task in by_error.items()]
     return tuple(lines[-_MAX_ERRORS:])
 
 
-def _get_error(task: Task) -> str:
+def get_error(task: Task) -> str:
+    """Return why a task has ended."""
     if task.status.State is TaskState.COMPLETE:
         return "the container exited with 0"
     return task.status.Err or task.status.Message or task.status.State.value

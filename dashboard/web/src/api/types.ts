@@ -201,6 +201,15 @@ export interface EngineDescription {
   Plugins?: Array<PluginDescription>;
 }
 
+export interface FailedTask {
+  Name: string;
+  Node: string;
+  Error: string;
+  Log: string;
+  HealthOutput: string;
+  Note: string;
+}
+
 export interface FieldChange {
   Path: string;
   Old: string | null;
@@ -782,6 +791,8 @@ export interface StackStatus {
   Name: string;
   Revision: StackHistoryEntry | null;
   Services: Array<StackServiceStatus>;
+  Defaults: "0.3.0" | "0.4.0";
+  FailedTasks: Array<FailedTask>;
 }
 
 export interface StackSummary {

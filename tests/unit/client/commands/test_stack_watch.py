@@ -79,3 +79,45 @@ def test_rollback_of_a_deploy_in_progress_succeeds_once_that_is_rolled_back(
 @pytest.mark.parametrize(("responses", "exit_code"), [([(200, []), None], 5), ([(503, {})], 1)])
 def test_outcome_is_unknown_only_once_the_request_was_sent(responses: list, exit_code: int) -> None:
     assert run_scripted(responses, "stack", "rollback", "shop") == exit_code
+
+
+def failure(state: str, service_state: str | None = None, **task: str) -> ScriptedResponse:
+    _, body = status(state, service_state, reason="service web: a task failed: exit (1)")
+    body["Revision"]["Errors"] = ["web.1.a: exit (1)", "db.1.b: no such image"]
+    body["Services"][0]["Message"] = "a task failed: exit (1)" if service_state else ""
+    body["FailedTasks"] = [{"Name": "web.1.a", "Node": "node1", "Error": "exit (1)", **task}]
+    return 200, body
+
+
+def test_failure_prints_its_reason_once_and_the_last_output(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    result = failure("rolled_back", Log="one\n\x1b[2Jtwo", HealthOutput="refused")
+    responses = [failure("deploying", "failed"), failure("rolling_back"), result]
+
+    run_scripted(responses, "stack", "status", "-w", "shop")
+
+    output, errors = capsys.readouterr()
+    assert "exit (1)" not in output
+    assert errors.splitlines() == [
+        "Revision 2 of stack shop has failed, and the stack was rolled back: "
+        "service web: a task failed: exit (1)",
+        "  web.1.a on node1",
+        "    last lines of its log:",
+        "    | one",
+        "    | \\x1b[2Jtwo",
+        "    last health check:",
+        "    | refused",
+        "  db.1.b: no such image",
+    ]
+
+
+def test_wait_that_ends_during_the_rollback_prints_the_reason(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    responses = [failure("rolling_back", Log="(hidden)")]
+
+    assert run_scripted(responses, "stack", "status", "--timeout=10ms", "shop") == 4
+    errors = capsys.readouterr().err
+    assert "a task failed: exit (1)" in errors
+    assert "you lack the right to read logs" in errors

@@ -1,0 +1,123 @@
+"""Choose the tasks that explain a failed deploy, and prepare their output for its revision."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from api.types.stacks import DeployState, FailedTask, ServiceState
+from api.types.tasks import TaskState
+from manager.core.dispatcher.member_names import get_container_id
+from manager.core.objects.secret import Secret
+from manager.core.objects.stack import StackRevision
+from manager.core.objects.task import Task
+from manager.core.store.additions import FIELDS
+from manager.core.store.query import View
+from manager.secrets.core.names import get_original_name
+from manager.secrets.drivers.core.admission import is_plugin_secret
+from manager.stacks.core.masking import is_maskable, list_secret_texts, summarize_output
+from manager.stacks.core.progress import ServiceProgress, get_error, list_failures
+from process.printable import sanitize_line
+from vault.core.sources import is_leased
+
+MAX_TASKS: Final = 5
+"""The most tasks for the failure of a deploy, and as many for that of its rollback."""
+
+_MAX_TASKS_PER_SERVICE: Final = 2
+_BLAMED_STATES: Final = (ServiceState.FAILED, ServiceState.CRASHING)
+_FAILED_STATES: Final = (DeployState.ROLLING_BACK, DeployState.ROLLBACK_FAILED)
+
+
+class TaskOutput(Struct, frozen=True):
+    """The end of a task's log and its last failed health check, or why they were not read."""
+
+    log: bytes = b""
+    health: bytes = b""
+    problem: str = ""
+
+
+def is_failure(before: StackRevision, after: StackRevision) -> bool:
+    """Return whether a step of a deploy is its failure, or that of its rollback."""
+    return after.state is not before.state and after.state in _FAILED_STATES
+
+
+def select_failed_tasks(
+    view: View, revision: StackRevision, services: Sequence[ServiceProgress]
+) -> list[Task]:
+    """Return the tasks whose output may explain a failure, those of the blamed services first."""
+    if view.schema < FIELDS[StackRevision]["failed_tasks"]:
+        return []
+    unready = [service for service in services if service.state is not ServiceState.READY]
+    has_culprit = any(service.state in _BLAMED_STATES for service in unready)
+    known = {task.Name for task in revision.failed_tasks}
+    tasks = []
+    for progress in sorted(unready, key=lambda service: service.state not in _BLAMED_STATES):
+        if (service := view.services.get(progress.id)) is None:
+            continue
+        failures = filter(get_container_id, reversed(list_failures(view, revision, service)))
+        newest = sorted({get_error(t): t for t in failures}.values(), key=lambda t: -t.ended_ns)
+        if not newest and (progress.state in _BLAMED_STATES or not has_culprit):
+            newest = _find_suspect(view, revision, service.id)
+        tasks += [task for task in newest if task.name not in known][:_MAX_TASKS_PER_SERVICE]
+    return tasks[:MAX_TASKS]
+
+
+def _find_suspect(view: View, revision: StackRevision, service_id: str) -> list[Task]:
+    """Return the deploy's newest task that hangs in its start, or was stopped, as a canary is."""
+    tasks = [
+        task
+        for task in view.tasks.by(service=service_id)
+        if task.meta.created_ns >= revision.meta.created_ns
+        and get_container_id(task)
+        and task.status.State >= TaskState.STARTING
+        and task.status.State is not TaskState.COMPLETE
+        and not (
+            task.status.State is task.desired_state is TaskState.RUNNING and not task.status.Err
+        )
+    ]
+    return sorted(tasks, key=lambda task: task.meta.created_ns)[-1:]
+
+
+def describe_failed_task(view: View, task: Task, output: TaskOutput) -> FailedTask:
+    """Return the record of a task. Output that could reveal a secret is left out."""
+    node = view.nodes.get(task.node_id)
+    record = FailedTask(
+        Name=task.name,
+        Node=sanitize_line(task.node_id if node is None else node.display_name),
+        Error=sanitize_line(task.status.Err),
+        Note=sanitize_line(output.problem),
+    )
+    secrets = _list_secrets(view, task)
+    if secrets is None or any(is_leased(s.spec) or is_plugin_secret(s.spec) for s in secrets):
+        return _withhold(
+            record, "the managers do not know all of its secrets, and cannot mask them"
+        )
+    values = {secret.spec.Data for secret in secrets}
+    if not is_maskable(values):
+        return _withhold(record, "its secrets are too large to mask")
+    texts = list_secret_texts(values)
+    return replace(
+        record,
+        Log=summarize_output(output.log, texts),
+        HealthOutput=summarize_output(output.health, texts),
+    )
+
+
+def _withhold(record: FailedTask, reason: str) -> FailedTask:
+    return replace(record, Note=f"its output is not kept: {reason}")
+
+
+def _list_secrets(view: View, task: Task) -> list[Secret] | None:
+    """Return the versions of secrets that a task may have read; None if one is gone."""
+    container = task.spec.ContainerSpec
+    ids = {reference.SecretID for reference in container.Secrets} if container else set()
+    secrets = [*filter(None, map(view.secrets.get, ids))]
+    if len(secrets) < len(ids):
+        return None
+    if task.reload is None:
+        return secrets
+    names = set(map(get_original_name, secrets))
+    return [secret for secret in view.secrets.scan() if get_original_name(secret) in names]

@@ -1,0 +1,92 @@
+"""Turn a task's output into a short text without its secrets, which a revision may store."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final
+from urllib.parse import quote
+
+from process.printable import escape_control_characters
+
+MASK: Final = "***"
+MAX_LINES: Final = 20
+MAX_LINE_LENGTH: Final = 400
+MAX_TEXT_LENGTH: Final = 4000
+
+_MIN_PART_LENGTH: Final = 4
+_MAX_SECRET_BYTES: Final = 64 << 10
+_MAX_SECRET_PARTS: Final = 2000
+_COLORS: Final = re.compile(r"\x1b\[[0-9;]*m")
+# The values in a secret that is a `.env`, YAML or JSON file, and the password in an address.
+_VALUE: Final = re.compile(
+    r"""[=:](?=\s{0,8}(?:"((?:[^"\\]|\\.){1,400})"|'([^']{1,400})'|([^\s"',;@&]{1,400})))"""
+)
+# Managers do not keep a task's identity tokens.
+_TOKEN: Final = re.compile(r"eyJ[\w-]{8,}\.[\w.-]*")
+
+
+def is_maskable(values: Collection[bytes]) -> bool:
+    """Return whether secrets are small enough to mask without delaying the leader."""
+    separators = sum(value.count(separator) for value in values for separator in b"\r\n=:")
+    return sum(map(len, values)) <= _MAX_SECRET_BYTES and separators <= _MAX_SECRET_PARTS
+
+
+def list_secret_texts(values: Iterable[bytes]) -> set[str]:
+    """Return the texts by which output would reveal these secrets, or a value inside them."""
+    texts = set()
+    for value in values:
+        text = _decode(value).strip()
+        parts = {part for part in _iter_parts(text) if len(part) >= _MIN_PART_LENGTH}
+        texts |= {base64.b64encode(data).decode().rstrip("=") for data in (value, value.strip())}
+        texts.add(value.hex())
+        for part in (text, *parts):
+            texts |= {part, quote(part, safe=""), json.dumps(part)[1:-1], repr(part)[1:-1]}
+    return {text[:MAX_LINE_LENGTH] for text in texts if text}
+
+
+def summarize_output(output: bytes, secret_texts: Collection[str]) -> str:
+    """Return the last lines of some output, masked, cut, and with control characters escaped."""
+    lines = output.rstrip().split(b"\n")[-MAX_LINES:]
+    # A secret that starts before the cut of a line must be seen whole, or it would not match.
+    reach = 2 * MAX_LINE_LENGTH
+    texts = [_decode(line[: 8 * reach]).rstrip()[: reach + 1] for line in lines]
+    joined = "\n".join(texts)
+    present = [text for text in secret_texts if text in joined]
+    masked = [_mask(text, present) for text in texts]
+    while sum(map(len, masked)) > MAX_TEXT_LENGTH:
+        del masked[0]
+    return "\n".join(masked)
+
+
+def _iter_parts(text: str) -> Iterator[str]:
+    for line in text.splitlines():
+        yield line.strip()
+        yield line.partition("=")[2].strip()
+        for match in _VALUE.finditer(line):
+            value = match[1] or match[2] or match[3]
+            yield from (value, re.sub(r"\\(.)", r"\1", value), *value.split("\\n"))
+
+
+def _mask(line: str, secret_texts: Iterable[str]) -> str:
+    """Mask the start of a line. Secrets may overlap, so all are found before any is replaced."""
+    shown = line[:MAX_LINE_LENGTH]
+    hidden = {index for match in _TOKEN.finditer(shown) for index in range(*match.span())}
+    for text in secret_texts:
+        start = line.find(text)
+        while 0 <= start < len(shown):
+            hidden.update(range(start, min(start + len(text), len(shown))))
+            start = line.find(text, start + 1)
+    parts = (
+        char if index not in hidden else "" if index - 1 in hidden else MASK
+        for index, char in enumerate(shown)
+    )
+    escaped = escape_control_characters("".join(parts).expandtabs(4))
+    is_cut = max(len(line), len(escaped)) > MAX_LINE_LENGTH
+    return escaped[:MAX_LINE_LENGTH] + ("..." if is_cut else "")
+
+
+def _decode(data: bytes) -> str:
+    return _COLORS.sub("", data.decode(errors="replace"))

@@ -1,0 +1,109 @@
+"""Read the last output of a failed deploy's tasks from their nodes, before the rollback."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import closing
+from http import HTTPStatus
+from typing import Final
+
+import msgspec
+
+from api.access.principal import SYSTEM, encode_principal
+from api.errors import SkepError, Unavailable
+from api.frames import HEADER
+from api.types.containers import Health
+from api.types.stacks import FailedTask
+from manager.core.dispatcher.member_names import get_container_id
+from manager.core.objects.task import Task
+from manager.core.orchestrator.view import is_up
+from manager.core.store.query import View
+from manager.stacks.core.failed_tasks import TaskOutput, describe_failed_task
+from manager.stacks.core.masking import MAX_LINES
+from manager.tunnel.tunnels import OpenStream
+from process.clock import Clock
+from process.tasks import wait_first
+from protos.skep.v1.tunnel_pb2 import RequestHead
+from protos.tunnel import StreamBroken
+
+TIMEOUT_S: Final = 3.0
+"""How long a rollback waits for the nodes, which are asked at the same time."""
+
+_MAX_RESPONSE_BYTES: Final = 4 << 20
+
+
+class _State(msgspec.Struct):
+    health: Health | None = msgspec.field(default=None, name="Health")
+
+
+class _Container(msgspec.Struct):
+    state: _State = msgspec.field(name="State")
+
+
+async def read_failed_tasks(
+    open_stream: OpenStream, clock: Clock, view: View, tasks: Sequence[Task]
+) -> list[FailedTask]:
+    """Return the records of tasks, with their output or the reason why it is missing."""
+
+    async def time_out() -> TaskOutput:
+        await clock.sleep(TIMEOUT_S)
+        return TaskOutput(problem=f"its log is missing: no response within {TIMEOUT_S:g} s")
+
+    outputs = await asyncio.gather(
+        *(wait_first(_read_output(open_stream, view, task), time_out()) for task in tasks)
+    )
+    return [describe_failed_task(view, *pair) for pair in zip(tasks, outputs, strict=True)]
+
+
+async def _read_output(open_stream: OpenStream, view: View, task: Task) -> TaskOutput:
+    if not is_up(view.nodes.get(task.node_id)):
+        return TaskOutput(problem="its log is missing: the node is down")
+    health = b""
+    try:
+        health = _parse_health(await _get(open_stream, task, "json"))
+        log = await _get(open_stream, task, "logs", f"stdout=1&stderr=1&tail={MAX_LINES}")
+    except SkepError as error:
+        return TaskOutput(health=health, problem=f"its log is missing: {error.message}")
+    except (StreamBroken, ConnectionError, msgspec.DecodeError):
+        return TaskOutput(health=health, problem="its log is missing: the response was broken")
+    container = task.spec.ContainerSpec
+    return TaskOutput(log if container and container.TTY else _join_frames(log), health)
+
+
+async def _get(open_stream: OpenStream, task: Task, resource: str, query: str = "") -> bytes:
+    request = RequestHead(
+        method="GET",
+        path=f"/containers/{get_container_id(task)}/{resource}",
+        query=query.encode(),
+        principal=encode_principal(SYSTEM),
+    )
+    body = bytearray()
+    with closing(await open_stream(task.node_id, request)) as stream:
+        status = (await stream.read_response()).status
+        if status == HTTPStatus.NOT_FOUND:
+            raise Unavailable("its container was removed")
+        if status != HTTPStatus.OK:
+            raise Unavailable(f"the node responded with the status {status}")
+        while chunk := await stream.read():
+            body += chunk
+            if len(body) > _MAX_RESPONSE_BYTES:
+                raise Unavailable("its last lines are too long")
+    return bytes(body)
+
+
+def _parse_health(body: bytes) -> bytes:
+    """Return the output of the last health check, if that has failed."""
+    health = msgspec.json.decode(body, type=_Container).state.health
+    if health is None or not health.Log or not (last := health.Log[-1]).ExitCode:
+        return b""
+    return (last.Output.strip() or f"(no output; exit code {last.ExitCode})").encode()
+
+
+def _join_frames(data: bytes) -> bytes:
+    payloads, offset = [], 0
+    while offset + HEADER.size <= len(data):
+        start = offset + HEADER.size
+        offset = start + HEADER.unpack_from(data, offset)[1]
+        payloads.append(data[start:offset])
+    return b"".join(payloads)

@@ -1,0 +1,46 @@
+"""Tunnels to nodes whose containers all have the same log and health checks."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+from api.frames import Stream, pack_frame
+from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
+
+
+class FakeStream:
+    """A response that arrives in small chunks."""
+
+    def __init__(self, status: int, body: bytes) -> None:
+        self._status, self._body = status, body
+
+    async def read_response(self) -> ResponseHead:
+        return ResponseHead(status=self._status)
+
+    async def read(self) -> bytes:
+        chunk, self._body = self._body[:4096], self._body[4096:]
+        return chunk
+
+    def close(self) -> None:
+        self._body = b""
+
+
+class FakeTunnels:
+    """Stands for `Tunnels`. failed_check: the output of a failed health check."""
+
+    def __init__(self) -> None:
+        self.log = b""
+        self.failed_check = ""
+        self.status = 200
+        self.is_silent = False
+
+    async def open(self, node_id: str, request: RequestHead) -> FakeStream:
+        if self.is_silent:
+            await asyncio.Event().wait()
+        if request.path.endswith("/logs"):
+            lines = self.log.splitlines(keepends=True)
+            return FakeStream(self.status, b"".join(pack_frame(Stream.STDERR, x) for x in lines))
+        check = {"Start": "", "End": "", "ExitCode": 1, "Output": self.failed_check}
+        state = {"Health": {"Log": [check]}} if self.failed_check else {}
+        return FakeStream(self.status, json.dumps({"State": state}).encode())
