@@ -35,6 +35,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import ACCESS_SETTINGS, CLAIMS, NODES, TASKS, VOLUMES, slot_key
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
+from manager.inventory.core.preference import list_data_nodes
 from manager.loops.controller import NEVER, run_controller
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
@@ -84,11 +85,7 @@ class ScheduleLoop:
 
     def resync(self, view: View) -> None:
         """Start again. `reconcile` reads all nodes and tasks before it schedules."""
-        self._scheduler = Scheduler(
-            self._tasks_in_slot,
-            lambda task: get_task_constraints(self._store.view(), task),
-            lambda task, node: volume_placement.explain_unfit(self._store.view(), task, node),
-        )
+        self._scheduler = create_scheduler(self._store.view)
         self._decision_batches = iter(())
         self._unread = chain(view.nodes, view.tasks.scan())
 
@@ -183,18 +180,13 @@ class ScheduleLoop:
                 self._scheduler.remove_task(task)
                 self._set_task(task, self._now_ns())
 
-    def _tasks_in_slot(self, task: Task) -> list[Task]:
-        if not task.service_id or not task.slot:
-            return []
-        return self._store.view().tasks.by(slot=slot_key(task.service_id, task.slot))
-
     async def _commit(self, decisions: list[Decision]) -> None:
         chunks = [
             decisions[start : start + _CHUNK_SIZE]
             for start in range(0, len(decisions), _CHUNK_SIZE)
         ]
         stale_ids = await self._store.batch(
-            _build_decisions_change(chunk, self._scheduler.node) for chunk in chunks
+            build_decisions_change(chunk, self._scheduler.node) for chunk in chunks
         )
         view = self._store.view()
         for task_id in (stale_id for chunk in stale_ids for stale_id in chunk):
@@ -202,7 +194,23 @@ class ScheduleLoop:
                 self._scheduler.undo_decision(pin_to_claim(view, task))
 
 
-def _build_decisions_change(
+def create_scheduler(get_view: Callable[[], View]) -> Scheduler:
+    """Return a scheduler without nodes and tasks, which reads other objects from a store."""
+
+    def list_slot_tasks(task: Task) -> list[Task]:
+        if not task.service_id or not task.slot:
+            return []
+        return get_view().tasks.by(slot=slot_key(task.service_id, task.slot))
+
+    return Scheduler(
+        list_slot_tasks,
+        lambda task: get_task_constraints(get_view(), task),
+        lambda task, node: volume_placement.explain_unfit(get_view(), task, node),
+        lambda task: list_data_nodes(get_view(), task),
+    )
+
+
+def build_decisions_change(
     decisions: list[Decision], cached_node: Callable[[str], Node | None]
 ) -> Callable[[Transaction], list[str]]:
     """Return a change that commits decisions, and returns the task ids of stale decisions.

@@ -11,6 +11,8 @@ Invariants:
 - Keys in the heaps only grow while tasks are placed; an outdated key is corrected when it reaches
   the top.
 - The heaps choose the same node as a scan of all nodes (test_scheduler_properties.py).
+- A task prefers the nodes that have its volumes, among those that spreading allows. It waits only
+  for its slot's old task to stop there, or for the node to reach a new leader.
 - A task holds its resources and ports until it has ended; for spreading, only tasks that should run
   count.
 

@@ -107,6 +107,10 @@ class EligibleNodeTree:
         elif pool is not None and load is not None and load != info.active:
             pool.push(info)
 
+    def get_path(self, info: NodeInfo) -> LabelPath:
+        """Return a node's values for the spread labels."""
+        return self._paths.get(info, ())
+
     def group_by_path(
         self, counts: Mapping[NodeInfo, int]
     ) -> Mapping[LabelPath, Mapping[NodeInfo, int]]:

@@ -122,6 +122,11 @@ class NodeInfo:
         """Return whether failures of the service are recorded here; some may be outdated."""
         return version in self._failures
 
+    def is_stopping(self, task_id: str) -> bool:
+        """Return whether a task should no longer run, but still holds its resources here."""
+        record = self._tasks.get(task_id)
+        return record is not None and not record.is_active
+
     def task_ids(self) -> list[str]:
         """Return the tasks that hold resources here."""
         return list(self._tasks)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -43,19 +43,21 @@ def place_tasks(
     node_tree: EligibleNodeTree,
     load: ServiceLoad,
     all_nodes: Iterable[NodeInfo],
+    preferred: Mapping[str, Sequence[NodeInfo]],
     *extra: Filter,
 ) -> list[Decision]:
     """Choose a node for each task, and record each assignment on its node.
 
     node_tree:  the nodes that pass the static filters.
     all_nodes:  used to explain why a task could not be placed.
+    preferred:  by task id, the nodes that have the task's data, the best first.
 
     Runs in O(tasks * log(nodes) + the nodes that have tasks of the service).
     """
     tree = DecisionTree(requirements, node_tree, load, *extra)
     decisions: list[Decision] = []
     for index, task_id in enumerate(task_ids):
-        info = tree.pick_node()
+        info = tree.pick_node(preferred.get(task_id, ()))
         if info is None:
             reason = FilterPipeline(requirements, *extra).explain(all_nodes)
             decisions.extend(Unschedulable(unplaced_id, reason) for unplaced_id in task_ids[index:])

@@ -10,6 +10,7 @@ from api.host_labels import list_privileges
 from api.node_networks import NETWORK_DRIVERS_LABEL
 from api.publish_address import list_host_mode_subnets
 from api.task_labels import required_task_version
+from api.types.claims import list_claimable_volumes
 from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.containers import Mount
 from api.types.nodes import Platform
@@ -40,6 +41,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
     privileges:    the privileges that the node must allow.
     wire_version:  the minimum agent protocol version that can run the task.
     binds_address: a host-mode port is limited to some addresses, which older nodes would ignore.
+    writes_volume: it mounts a named volume for writing, and so prefers the nodes that have it.
     scope_constraints: the nodes that the access policy allows for the service's scope.
     """
 
@@ -56,6 +58,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
     privileges: tuple[str, ...] = ()
     wire_version: int = 1
     binds_address: bool = False
+    writes_volume: bool = False
     scope_constraints: tuple[Constraint, ...] = ()
 
     @property
@@ -93,6 +96,7 @@ def build_requirements(task: Task, scope_constraints: tuple[Constraint, ...] = (
         privileges=list_privileges(task.service_labels),
         wire_version=required_task_version(spec, task.service_labels),
         binds_address=any(subnets is not None for subnets in host_mode_subnets),
+        writes_volume=bool(mounts and list_claimable_volumes(mounts)),
         scope_constraints=scope_constraints,
     )
 

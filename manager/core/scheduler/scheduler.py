@@ -11,7 +11,9 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 
+from api.types.nodes import NodeAvailability
 from api.types.tasks import TaskState
+from manager.core.dispatcher.node_status import LEADER_CHANGED_MESSAGE
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.cluster_view import ClusterView
@@ -63,6 +65,7 @@ class Scheduler:
     tasks that it replaces are not counted, since they will stop once it is running.
     `get_scope_constraints` is asked once for each spec, until `forget_requirements`.
     `explain_volumes` returns why a task cannot have its cluster volumes on a node, or "".
+    `list_data_nodes` returns the ids of the nodes that have a task's volumes, the best first.
     """
 
     def __init__(
@@ -70,7 +73,9 @@ class Scheduler:
         get_slot_tasks: Callable[[Task], Iterable[Task]] = lambda _: (),
         get_scope_constraints: Callable[[Task], tuple[Constraint, ...]] = lambda _: (),
         explain_volumes: Callable[[Task, Node], str] = lambda _task, _node: "",
+        list_data_nodes: Callable[[Task], Sequence[str]] = lambda _: (),
     ) -> None:
+        self._list_data_nodes = list_data_nodes
         self._explain_volumes = explain_volumes
         self._get_scope_constraints = get_scope_constraints
         self._get_slot_tasks = get_slot_tasks
@@ -231,7 +236,39 @@ class Scheduler:
             view.count_failures((sample.service_id, sample.spec_version), now_ns),
         )
         tree = view.node_tree(requirements)
-        return place_tasks(task_ids, requirements, tree, load, view.infos, *extra)
+        if not requirements.writes_volume:
+            return place_tasks(task_ids, requirements, tree, load, view.infos, {}, *extra)
+        preferred, waits = self._find_preferred_nodes(task_ids, FilterPipeline(requirements))
+        # Tasks with data go first, so that the others do not take their nodes.
+        task_ids = sorted(preferred, key=lambda task_id: not preferred[task_id])
+        decisions = place_tasks(task_ids, requirements, tree, load, view.infos, preferred, *extra)
+        return [*decisions, *waits]
+
+    def _find_preferred_nodes(
+        self, task_ids: Sequence[str], pipeline: FilterPipeline
+    ) -> tuple[dict[str, list[NodeInfo]], list[Unschedulable]]:
+        """Return the preferred nodes by task id, and apart from these the tasks that must wait."""
+        preferred, waits = {}, []
+        for task in filter(None, map(self._pending.task, task_ids)):
+            infos = [*filter(None, map(self._view.info, self._list_data_nodes(task)))]
+            if reason := infos and self._explain_wait(task, infos[0], pipeline):
+                waits.append(Unschedulable(task.id, reason))
+            else:
+                preferred[task.id] = infos
+        return preferred, waits
+
+    def _explain_wait(self, task: Task, info: NodeInfo, pipeline: FilterPipeline) -> str:
+        """Return why the node with a task's data cannot take it now, but soon can; or ""."""
+        node = info.node
+        if node.spec.Availability != NodeAvailability.ACTIVE or pipeline.fits(info):
+            return ""
+        if node.status.Message == LEADER_CHANGED_MESSAGE:
+            return f"waits for {node.display_name}, which has its volume, to reach the new leader"
+        if pipeline.filter_static([info]) and any(
+            info.is_stopping(other.id) for other in self._get_slot_tasks(task)
+        ):
+            return f"waits for the old task to stop on {node.display_name}, which has its volume"
+        return ""
 
     def _decide_or_report_error(
         self, version: ServiceVersion, decide: Callable[[], list[Decision]]

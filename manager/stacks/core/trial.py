@@ -29,6 +29,7 @@ from manager.core.scheduler.place import Unschedulable
 from manager.core.scheduler.scheduler import Scheduler
 from manager.core.store.tables import slot_key
 from manager.core.store.transaction import Transaction
+from manager.inventory.core.preference import list_data_nodes
 from manager.secrets.reload.core.eligibility import may_reload
 from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
 
@@ -154,6 +155,7 @@ class _Trial:
         self._scheduler = Scheduler(
             lambda task: tx.tasks.by(slot=slot_key(task.service_id, task.slot)),
             partial(get_task_constraints, tx),
+            list_data_nodes=partial(list_data_nodes, tx),
         )
         for node in tx.nodes:
             # After an election, all nodes are unknown until they have registered again.
