@@ -334,6 +334,11 @@ CORRECTIONS: Final = (
         "is printed once, above the failed tasks and their last output",
     ),
     _for_all_levels(
+        "`skep stack rollback` without `--to`, after a rollback",
+        "returns to the release that was taken back",
+        "goes one release further back, and fails if there is none",
+    ),
+    _for_all_levels(
         "a change of autolock or of a node's role",
         "returns when it is stored",
         "returns when it has taken effect",

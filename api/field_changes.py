@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -11,6 +12,10 @@ from api.types.stacks import FieldChange
 
 _LIST_KEYS: Final = {"Secrets": "SecretName", "Configs": "ConfigName", "Networks": "Target"}
 """The field that identifies an item of these lists better than its position."""
+_PASSWORD_NAME: Final = re.compile(
+    r"(PASS(WORD|WD|PHRASE)?|_PWD?|SECRET(_KEY)?|_AUTH|MASTER_KEY|ENCRYPTION_KEY)$", re.IGNORECASE
+)
+_SWITCH_NAME: Final = re.compile(r"(^|_)(ALLOW|RANDOM|ONETIME|ENABLE|DISABLE|USE|BYPASS)(_|$)")
 
 
 def diff_values(old: object, new: object, path: str = "") -> list[FieldChange]:
@@ -22,6 +27,17 @@ def diff_values(old: object, new: object, path: str = "") -> list[FieldChange]:
         for key in sorted(before.keys() | after.keys())
         if before.get(key) != after.get(key)
     ]
+
+
+def get_variable_name(field: FieldChange) -> str:
+    """Return the name of the environment variable that a service's field is, or ""."""
+    prefix = "TaskTemplate.ContainerSpec.Env."
+    return field.Path.removeprefix(prefix) if field.Path.startswith(prefix) else ""
+
+
+def is_password_name(variable: str) -> bool:
+    """Return whether a variable's name says that its value is a password."""
+    return bool(_PASSWORD_NAME.search(variable)) and not _SWITCH_NAME.search(variable.upper())
 
 
 def _drop_equal_fields(old: Any, new: Any) -> tuple[Any, Any]:

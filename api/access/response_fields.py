@@ -196,6 +196,9 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "RouteStatus": classify("Service Host Path Certificate ExpiresAt"),
         "GatewayStatus": classify(Problems=MESSAGE),
     },
+    "api.types.hazards": {
+        "Hazard": classify("Kind Object", Message=MESSAGE, Remedy=MESSAGE),
+    },
     "api.types.images": {
         "ImageManifestData": classify("Platform Containers"),
         "AttestationManifestData": classify("For"),
@@ -314,6 +317,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "TaskForecast": classify("Unplaced"),
         "StackChange": classify("Kind Name Action Strategy"),
         "StackPlan": classify("Stack ID", Warnings=MESSAGE, Errors=MESSAGE),
+        "StackRollbackPlan": classify("Stack", Warnings=MESSAGE, Errors=MESSAGE),
         "StackDeployResponse": classify(Warnings=MESSAGE),
         "StackHistoryEntry": classify("Summary Author CreatedAt EndedAt", Reason=MESSAGE, Errors=MESSAGE),
         "FailedTask": classify("Name Node", Error=MESSAGE, Log=LOGS, HealthOutput=LOGS, Note=MESSAGE),

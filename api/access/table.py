@@ -139,6 +139,7 @@ SKEP_OPERATIONS: Final = (
     # A plan shows whether a secret has the data that the client sent, so it needs a deploy's right.
     Operation("StackPlan", "POST /stacks/{name}/plan", "update", "stack", LEADER, reach=TARGET),
     Operation("StackDeploy", "POST /stacks/{name}/deploy", "update", "stack", LEADER, reach=TARGET),
+    Operation("StackRollbackPlan", "POST /stacks/{name}/rollback/plan", "update", "stack", LEADER, reach=TARGET),
     Operation("StackRollback", "POST /stacks/{name}/rollback", "update", "stack", LEADER, reach=TARGET),
 
     Operation("SecretRotate", "POST /secrets/{id}/rotate", "update", "secret", LEADER, reach=TARGET),

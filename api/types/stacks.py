@@ -61,6 +61,9 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Deadline: nanoseconds without progress after which the deploy is rolled back.
     PlanID: deploy only if the changes are still those of this plan.
     Defaults: switch the stack to these defaults. Without it, a new stack gets the newest.
+    RestoreSecrets: whether a secret may return to a value that a rotation has replaced. Without
+    it, the stack's defaults decide. If false, even a failed deploy keeps the values that it brings.
+    DeniedServices: those whose image's registry has refused the client for lack of a login.
     """
 
     Spec: StackSpec
@@ -69,13 +72,19 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Deadline: int = DEFAULT_DEADLINE_NS
     PlanID: str = ""
     Defaults: StackDefaults | None = None
+    RestoreSecrets: bool | None = None
+    DeniedServices: list[str] = field(default_factory=list)
 
 
 class StackRollbackRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The body of a rollback. Revision 0 means the previous revision that was deployed."""
+    """The body of a rollback. Revision 0 means the previous revision that was deployed.
+
+    RestoreSecrets: whether secrets go back too. Without it, the stack's defaults decide.
+    """
 
     Revision: int = 0
     Deadline: int = DEFAULT_DEADLINE_NS
+    RestoreSecrets: bool | None = None
 
 
 class FieldChange(Struct, frozen=True):
@@ -122,6 +131,23 @@ class StackPlan(Struct, frozen=True, kw_only=True):
     Warnings: list[str]
     Errors: list[str]
     Hazards: list[Hazard] = field(default_factory=list)
+    Defaults: StackDefaults | None = None
+
+
+class StackRollbackPlan(Struct, frozen=True, kw_only=True):
+    """The changes of a rollback to `Revision`. The rollback is refused if there are `Errors`.
+
+    IsAborted: the rollback would undo `Revision`, which is still being deployed.
+    """
+
+    Stack: str
+    Revision: int
+    IsAborted: bool = False
+    Changes: list[StackChange] = field(default_factory=list)
+    Warnings: list[str] = field(default_factory=list)
+    Errors: list[str] = field(default_factory=list)
+    Hazards: list[Hazard] = field(default_factory=list)
+    Defaults: StackDefaults = StackDefaults.V0_3
 
 
 class StackDeployResponse(Struct, frozen=True, kw_only=True):
@@ -136,6 +162,7 @@ class StackDeployResponse(Struct, frozen=True, kw_only=True):
     Changes: list[StackChange] = field(default_factory=list)
     Warnings: list[str] = field(default_factory=list)
     Hazards: list[Hazard] = field(default_factory=list)
+    Defaults: StackDefaults = StackDefaults.V0_3
 
 
 class DeployState(StrEnum):

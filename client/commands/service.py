@@ -15,8 +15,9 @@ from api.types.revisions import ServiceRevision
 from api.types.services import Service, ServiceUpdateResponse
 from client.command import Command
 from client.commands.rollout_watch import add_wait_flags, is_waiting, watch_rollback
+from client.commands.stack_secrets import add_secret_flags
 from client.connection.api_client import ApiClient, api_path, connect
-from client.connection.compatibility import is_withheld
+from client.connection.compatibility import CLUSTER_PATH, is_withheld
 from client.core.spec_changes import describe_changes
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, format_items, print_listing
@@ -96,13 +97,17 @@ def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="REVISION",
         help="a revision number from `skep service history`",
     )
+    add_secret_flags(parser)
     add_wait_flags(parser)
 
 
 def _roll_back(args: argparse.Namespace) -> int:
     api = connect(args)
     path = api_path("services", args.service, "revisions", args.to)
-    for warning in api.post(path, ServiceUpdateResponse).Warnings or ():
+    if args.restore_secrets is False:  # a manager of release 0.3.0 lacks this route, and the flag
+        api.call("GET", CLUSTER_PATH)
+    query = {} if args.restore_secrets is None else {"restoreSecrets": int(args.restore_secrets)}
+    for warning in api.post(path, ServiceUpdateResponse, query=query).Warnings or ():
         print_warning(warning)
     print_lines([f"{args.service} goes back to revision {args.to}."])
     return watch_rollback(api, args) if is_waiting(args) else ExitCode.OK

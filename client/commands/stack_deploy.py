@@ -21,14 +21,20 @@ from api.types.stacks import (
 from client.command import Command, UsageError
 from client.commands.stack import add_stack_argument
 from client.commands.stack_files import add_file_arguments, load_from_arguments
-from client.commands.stack_format import format_changes, format_plan
+from client.commands.stack_format import format_changes, format_plan, format_rollback_plan
+from client.commands.stack_secrets import (
+    add_secret_flags,
+    check_keeps_secrets,
+    check_plan_keeps_secrets,
+    fetch_rollback_plan,
+)
 from client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
 from client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
 from client.credentials import find_registry_auth
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
 from client.output.hazards import print_hazards
-from client.output.terminal import print_error, print_lines, print_warning
+from client.output.terminal import print_error, print_lines, print_warning, print_warnings
 from client.waiting import is_transient, parse_seconds
 
 
@@ -57,6 +63,7 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
         help="switch the stack to the defaults of this release (default: a new stack gets the "
         "newest, and another keeps its own)",
     )
+    add_secret_flags(parser)
 
 
 def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
@@ -83,9 +90,16 @@ def _build_request(api: ApiClient, args: argparse.Namespace) -> StackDeployReque
     stack = load_from_arguments(args)
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
-    pinned = pin_images(api, stack, args.resolve_image, auth, partial(_advise_on_auth, args))
+    pinned, denied = pin_images(
+        api, stack, args.resolve_image, auth, partial(_advise_on_auth, args)
+    )
     return StackDeployRequest(
-        Spec=pinned, Prune=args.prune, RegistryAuth=auth, Defaults=args.defaults
+        Spec=pinned,
+        Prune=args.prune,
+        RegistryAuth=auth,
+        Defaults=args.defaults,
+        RestoreSecrets=args.restore_secrets,
+        DeniedServices=denied,
     )
 
 
@@ -112,6 +126,8 @@ def _plan(args: argparse.Namespace) -> int:
     api = connect(args)
     request = _build_request(api, args)
     plan = api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
+    if args.restore_secrets is False:
+        check_plan_keeps_secrets(plan)
     print_hazards(plan.Hazards)
     for warning in plan.Warnings:
         print_warning(warning)
@@ -146,6 +162,10 @@ def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--to", type=int, metavar="REVISION", help="a revision number from `skep stack history`"
     )
+    parser.add_argument(
+        "--dry-run", action="store_true", help="show the hazards and changes, and change nothing"
+    )
+    add_secret_flags(parser)
     _add_progress_arguments(parser)
 
 
@@ -153,12 +173,29 @@ def _roll_back(args: argparse.Namespace) -> int:
     if args.to is not None and args.to < 1:
         raise UsageError("--to needs a revision number: they count from 1")
     request = StackRollbackRequest(Revision=args.to or 0, Deadline=round(args.deadline * 1e9))
+    request = replace(request, RestoreSecrets=args.restore_secrets)
+    if args.dry_run:
+        return _plan_rollback(args, request)
     return _start(connect(args), args, args.stack, "rollback", request)
+
+
+def _plan_rollback(args: argparse.Namespace, request: StackRollbackRequest) -> int:
+    plan = fetch_rollback_plan(connect(args), args.stack, request)
+    print_hazards(plan.Hazards)
+    print_warnings(plan.Warnings)
+    print_object(args, plan, [] if args.quiet else format_rollback_plan(plan))
+    if plan.Errors:
+        raise SkepError(
+            "\n  ".join([f"a rollback of stack {plan.Stack} would be refused:", *plan.Errors])
+        )
+    return ExitCode.OK
 
 
 def _start(api: ApiClient, args: argparse.Namespace, stack: str, verb: str, body: object) -> int:
     """Start a deploy or a rollback, show its changes, and wait for its result."""
     _check_reachable(api, stack)
+    if args.restore_secrets is False:
+        check_keeps_secrets(api, stack, body)
     try:
         response = api.post(api_path("stacks", stack, verb), StackDeployResponse, body=body)
     except SkepError as error:
@@ -223,7 +260,11 @@ DEPLOY = Command(
 ROLLBACK = Command(
     description="Return a stack to an earlier revision, by default the previous one, without "
     f"canaries. During a deploy, undo that deploy.\n\n{WAIT_HELP}",
-    examples=("skep stack rollback shop", "skep stack rollback shop --to 3"),
+    examples=(
+        "skep stack rollback shop",
+        "skep stack rollback shop --to 3 --dry-run",
+        "skep stack rollback shop --restore-secrets  # also undo rotations",
+    ),
     add_arguments=_add_rollback_arguments,
     run=_roll_back,
 )

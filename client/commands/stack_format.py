@@ -16,6 +16,7 @@ from api.types.stacks import (
     StackChange,
     StackHistoryEntry,
     StackPlan,
+    StackRollbackPlan,
     StackServiceStatus,
     TaskForecast,
 )
@@ -57,6 +58,16 @@ def format_plan(plan: StackPlan) -> Iterator[str]:
         return
     totals = ", ".join(f"{counts[action]} to {action}" for action in _MARKS)
     yield f"Plan {plan.ID}: {totals}." if counts else f"Stack {plan.Stack} has no changes."
+
+
+def format_rollback_plan(plan: StackRollbackPlan) -> Iterator[str]:
+    """Yield a rollback's changes, and a line that names its revision."""
+    yield from format_changes(plan.Changes)
+    if plan.Errors:
+        return
+    action = "undo the deploy of" if plan.IsAborted else "return to"
+    effect = "" if plan.Changes else ", which needs no changes"
+    yield f"A rollback would {action} revision {plan.Revision} of stack {plan.Stack}{effect}."
 
 
 def format_changes(changes: Sequence[StackChange]) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -20,6 +21,8 @@ from client.connection.api_client import ApiClient, api_path
 from client.output.terminal import print_warning
 
 _PARALLEL_LOOKUPS = 8
+# Docker's API has no status for a refused login: these are the words of its messages.
+_DENIAL = re.compile(r"no basic auth credentials|unauthorized|denied: |access denied|40[13] [UF]")
 
 
 class _ImageDescriptor(Struct, frozen=True):
@@ -51,8 +54,8 @@ def pin_images(
     policy: str,
     auth_by_service: dict[str, str],
     advise: Callable[[str], str] = lambda _image: "",
-) -> StackSpec:
-    """Return the stack with digests and platforms from the registries.
+) -> tuple[StackSpec, list[str]]:
+    """Return the stack with digests and platforms, and the services whose images need a login.
 
     policy: `always`, `changed` or `never`. The manager keeps the stored digest of a tag that is
     sent without one.
@@ -60,7 +63,7 @@ def pin_images(
     """
     stack = replace(stack, Services=[*map(_with_default_tag, stack.Services)])
     if policy == "never":
-        return stack
+        return stack, []
     unchanged = _list_unchanged(api, stack) if policy == "changed" else set()
     wanted = {s.Name: get_image(s) for s in stack.Services if s.Name not in unchanged}
     auth_by_image = {
@@ -80,7 +83,12 @@ def pin_images(
         else service
         for service in stack.Services
     ]
-    return replace(stack, Services=services)
+    denied = [
+        name
+        for name, image in wanted.items()
+        if isinstance(reason := remotes.get(image), str) and _DENIAL.search(reason)
+    ]
+    return replace(stack, Services=services), denied
 
 
 def _list_unchanged(api: ApiClient, stack: StackSpec) -> set[str]:

@@ -31,12 +31,14 @@ class WriteRequest(Struct, frozen=True):
     """A write request: its path, the spec that it sends, and the stored spec that it replaces.
 
     lacks_data: it is a rotation that leaves the value to the secret's source.
+    keeps_secrets: it is a service's rollback that asks to leave the secrets alone.
     """
 
     path: str
     spec: Spec | None = None
     stored: Spec | None = None
     lacks_data: bool = False
+    keeps_secrets: bool = False
 
 
 class Feature(Struct, frozen=True, kw_only=True):
@@ -84,6 +86,7 @@ COMPATIBILITY_LEVELS: Final = Feature(
 )
 STACK_DEFAULTS: Final = Feature(name="the stack defaults of 0.4.0", schema=4)
 _ROTATION_BY_SOURCE: Final = Feature(name="rotations without a file", schema=3)
+_KEPT_SECRETS: Final = Feature(name="rollbacks of services that keep secrets", schema=4)
 
 FEATURES: Final = (
     Feature(name="rollouts", schema=2, label="skep.rollout", routes=("/services/*/rollout/*",)),
@@ -201,6 +204,8 @@ FEATURES: Final = (
     ),
     COMPATIBILITY_LEVELS,
     STACK_DEFAULTS,
+    _KEPT_SECRETS,
+    Feature(name="plans of rollbacks", schema=4, routes=("/stacks/*/rollback/plan",)),
 )
 
 
@@ -232,6 +237,8 @@ def find_missing_feature(
 def _uses_feature(request: WriteRequest, feature: Feature) -> bool:
     if feature.has_route(request.path) or (feature is _ROTATION_BY_SOURCE and request.lacks_data):
         return True
+    if feature is _KEPT_SECRETS:
+        return request.keeps_secrets
     spec, stored = request.spec, request.stored
     if spec is None or not _is_in_spec(feature, spec):
         return False

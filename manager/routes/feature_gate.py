@@ -75,6 +75,8 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
         )
     if _ROTATE_PATH.fullmatch(path) and body:
         return WriteRequest(path, lacks_data=_VERSION_DECODER(body).Data is None)
+    if "/revisions/" in path and (restores := request.query_params.get("restoreSecrets")):
+        return WriteRequest(path, keeps_secrets=restores.lower() not in ("1", "t", "true"))
     match = _PATH_WITH_SPEC.fullmatch(path)
     # The spec in a rollback request is ignored.
     is_rollback = request.query_params.getlist("rollback") == ["previous"]

@@ -104,10 +104,20 @@ async def get_service_diff(ref: str, env: Cluster, query: Query) -> JsonResponse
     return JsonResponse(compare_service_revisions(env, ref, old, new))
 
 
-@router.post("/services/{ref}/revisions/{number}", openapi_extra=describe(ServiceUpdateResponse))
-async def post_revision(ref: str, number: int, env: Cluster, request: Request) -> JsonResponse:
+@router.post(
+    "/services/{ref}/revisions/{number}",
+    openapi_extra=describe(
+        ServiceUpdateResponse,
+        query={"restoreSecrets": (bool, "Whether secrets return to the revision's versions.")},
+    ),
+)
+async def post_revision(
+    ref: str, number: int, env: Cluster, request: Request, query: Query
+) -> JsonResponse:
     """Roll a service back to an earlier revision."""
-    return JsonResponse(await roll_back_to_revision(env, ref, number, get_principal(request.scope)))
+    restores = query.strict_boolean("restoreSecrets") if query.text("restoreSecrets") else None
+    principal = get_principal(request.scope)
+    return JsonResponse(await roll_back_to_revision(env, ref, number, principal, restores))
 
 
 def _with_warnings(

@@ -17,6 +17,7 @@ from api.types.stacks import (
     StackDeployResponse,
     StackHistoryEntry,
     StackPlan,
+    StackRollbackPlan,
     StackRollbackRequest,
     StackStatus,
 )
@@ -24,7 +25,7 @@ from manager.routes.arguments import DIFF_QUERY, Query, body
 from manager.routes.envs import Cluster
 from manager.routes.task_index import Indexes
 from manager.stacks.compare import compare_stack_revisions
-from manager.stacks.deploy import deploy_stack, plan_stack, roll_back_stack
+from manager.stacks.deploy import deploy_stack, plan_rollback, plan_stack, roll_back_stack
 from manager.stacks.status import list_history, list_stacks, report_stack
 
 router = APIRouter()
@@ -86,6 +87,14 @@ async def post_stack_rollback(
     """Deploy an earlier revision again, or undo the deploy in progress."""
     response = await roll_back_stack(env, name, rollback, get_principal(request.scope))
     return JsonResponse(response)
+
+
+@router.post("/stacks/{name}/rollback/plan", openapi_extra=describe(StackRollbackPlan))
+async def post_stack_rollback_plan(
+    name: str, env: Cluster, rollback: _RollbackBody
+) -> JsonResponse:
+    """Show the changes, hazards and faults of a rollback, without changing anything."""
+    return JsonResponse(await plan_rollback(env, name, rollback))
 
 
 def _check_name(name: str, deploy: StackDeployRequest) -> None:

@@ -22,7 +22,7 @@ from manager.core.objects.secret import Secret
 from manager.core.objects.stack import SavedService, StackSnapshot
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
 from manager.secrets.core.names import get_original_name, is_older_version
-from manager.secrets.core.references import find_newest_versions, with_versions
+from manager.secrets.core.references import with_versions
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
 from manager.stacks.core.admission import iter_hopeless_dependencies
@@ -31,6 +31,7 @@ from manager.stacks.core.members import (
     list_networks,
     list_services,
 )
+from manager.stacks.credentials import add_login_hazards, find_rotations, keep_credentials
 from manager.stacks.services import put_service, restore_service, with_newest_contents
 
 
@@ -40,6 +41,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> None:
     if request.Defaults is StackDefaults.V0_4 and changeset.tx.schema < STACK_DEFAULTS.schema:
         raise FeatureUnavailable(STACK_DEFAULTS)
     changeset.defaults = request.Defaults or changeset.defaults
+    changeset.restores_secrets = request.RestoreSecrets
     for network in spec.Networks:
         with changeset.attempt("network", network.Name):
             labels = changeset.with_namespace(network.Labels)
@@ -57,6 +59,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> None:
     services = [SavedService(s, request.RegistryAuth.get(s.Name, "")) for s in spec.Services]
     _write_services(changeset, services, put_service)
     check_new_contents(changeset)
+    add_login_hazards(changeset, request)
     declared = {
         *(("service", service.Name) for service in spec.Services),
         *(("network", n) for n in (*(n.Name for n in spec.Networks), *spec.ExternalNetworks)),
@@ -78,6 +81,7 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
         spec = with_newest_contents(changeset.tx, saved.spec)
         restore_service(changeset, replace(saved, spec=spec))
 
+    snapshot = keep_credentials(changeset, snapshot)
     _restore_dependencies(changeset, snapshot, changeset.tx.now_ns)
     _write_services(changeset, snapshot.services.values(), write)
     check_new_contents(changeset)
@@ -99,14 +103,10 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
 
 def apply_baseline(changeset: Changeset, baseline: StackSnapshot, since_ns: int) -> None:
     """Undo the deploy that started at `since_ns`. Rotations made since then stay in effect."""
+    rotated = find_rotations(changeset.tx, baseline, since_ns)
 
     def write(changeset: Changeset, saved: SavedService) -> None:
         template = saved.spec.TaskTemplate
-        rotated = {
-            old_id: newest.id
-            for old_id, newest in find_newest_versions(changeset.tx, template).items()
-            if newest.meta.created_ns > since_ns
-        }
         spec = replace(saved.spec, TaskTemplate=with_versions(template, rotated))
         restore_service(changeset, replace(saved, spec=spec))
 

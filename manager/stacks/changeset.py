@@ -28,6 +28,7 @@ class Changeset:
     pruned_ids:  the objects to remove once the deploy has succeeded.
     admit:       judges the writes for one object, where no request's store does.
     defaults:    those of the stack, which the changeset's revision stores.
+    restores_secrets:  whether secrets may return to earlier values; None leaves it to `defaults`.
     """
 
     tx: Transaction
@@ -42,6 +43,7 @@ class Changeset:
     pruned_ids: list[str] = field(default_factory=list)
     admit: Callable[[], None] = lambda: None
     hazards: list[Hazard] = field(default_factory=list)
+    restores_secrets: bool | None = None
     defaults: StackDefaults = field(init=False)
 
     def __post_init__(self) -> None:

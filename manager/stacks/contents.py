@@ -35,6 +35,7 @@ from manager.secrets.core.versions import make_current
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.source_specs import keeps_value
 from manager.stacks.changeset import Changeset
+from manager.stacks.credentials import add_secret_hazard, add_variable_hazards, keep_rotated_value
 
 _DATA_CHANGE = FieldChange("Data", "(old content)", "(new content)")
 
@@ -51,6 +52,8 @@ def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec)
     spec = replace(spec, Labels=changeset.with_namespace(spec.Labels))
     if isinstance(current, Secret) and isinstance(spec, SecretSpec) and keeps_value(current, spec):
         spec = replace(spec, Data=current.spec.Data)
+    elif isinstance(current, Secret) and isinstance(spec, SecretSpec):
+        spec = keep_rotated_value(changeset, current, spec)
     kind.check(spec)
     check_changed_labels(spec, {} if current is None else current.spec.Labels)
     stored_labels = [] if current is None else [current.spec.Labels]
@@ -92,6 +95,7 @@ def restore_content(changeset: Changeset, saved: SavedContent, since_ns: int) ->
 def check_new_contents(changeset: Changeset) -> None:
     """Check new data against the services that use it. Call this once the services are written."""
     tx = changeset.tx
+    add_variable_hazards(changeset)
     for change in changeset.changes:
         if change.Kind in ("secret", "config") and change.Action != "remove":
             content = (tx.secrets if change.Kind == "secret" else tx.configs).find(name=change.Name)
@@ -125,6 +129,8 @@ def _make_newest(
         is_kept = current is None and isinstance(version, Secret) and is_generated(version.spec)
         if (current is None or version.id not in rows) and not is_kept:
             changeset.created_ids.append(version.id)
+        if isinstance(current, Secret) and isinstance(version, Secret):
+            add_secret_hazard(changeset, current, version)
         make_current(changeset.tx, table, version, labels, author=changeset.author, cause=cause)
         fields += [] if current is None else [_DATA_CHANGE]
     elif fields:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import hashlib
+import hmac
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -14,16 +16,17 @@ from api.access.principal import Principal
 from api.access.unrestricted import UNRESTRICTED
 from api.cluster_errors import InvalidSpec
 from api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SkepError, Unavailable
-from api.types.hazards import Hazard
 from api.types.secrets import SecretSpec
 from api.types.stacks import (
     ABORTED_BY,
     NAMESPACE_LABEL,
     DeployState,
     StackChange,
+    StackDefaults,
     StackDeployRequest,
     StackDeployResponse,
     StackPlan,
+    StackRollbackPlan,
     StackRollbackRequest,
     TaskForecast,
 )
@@ -43,9 +46,16 @@ from manager.stacks.core.admission import check_deadline, check_stack_spec
 from manager.stacks.core.history import find_latest, find_matching, list_revisions
 from manager.stacks.core.machine import fail
 from manager.stacks.core.members import take_snapshot
+from manager.stacks.core.rollbacks import (
+    ROLLBACK_SUMMARY,
+    iter_removals,
+    list_predecessors,
+    reword_contents,
+)
 from manager.stacks.core.trial import forecast_tasks
+from manager.stacks.credentials import keep_deployed_secrets
 from manager.stacks.images import StackImages, check_request_images, check_snapshot_images
-from manager.stacks.transitions import start_revision, store_revision
+from manager.stacks.transitions import start_revision, store_revision, undo_deploy
 from manager.trust.core.checks import get_policy
 from vault.core.sources import is_synced
 
@@ -170,10 +180,30 @@ async def deploy_stack(
                 f"stack {stack} or its file has changed since plan {request.PlanID}: plan again"
             )
         response = _commit(changeset, baseline, _summarize(changeset.changes), request.Deadline)
-        response = replace(response, Hazards=plan.Hazards)
+        if request.RestoreSecrets is False:
+            keep_deployed_secrets(tx, stack)
+        response = replace(response, Hazards=plan.Hazards, Defaults=changeset.defaults)
         return replace(response, Changes=plan.Changes) if plan_id == plan.ID else response
 
     return await env.store.update(change)
+
+
+async def plan_rollback(
+    env: ClusterEnv, stack: str, request: StackRollbackRequest
+) -> StackRollbackPlan:
+    """Return the changes and faults of a rollback. Errors: NotFound, DeployInProgress."""
+    check_deadline(request.Deadline)
+    trial = partial(_try_rollback, stack=stack, request=request)
+    snapshot, plan = await env.store.dry_run(partial(trial, images=StackImages({})))
+    if not plan.IsAborted:
+        images = await check_snapshot_images(env, snapshot)
+        _, plan = await env.store.dry_run(partial(trial, images=images))
+    if env.rights is UNRESTRICTED:
+        return plan
+    from manager.access.core.redaction import hide_service_names  # noqa: PLC0415 - mostly off
+
+    hide = partial(hide_service_names, state=env.store.view(), rights=env.rights)
+    return replace(plan, Warnings=[*map(hide, plan.Warnings)], Errors=[*map(hide, plan.Errors)])
 
 
 async def roll_back_stack(
@@ -184,26 +214,33 @@ async def roll_back_stack(
     Errors:  NotFound, StackRefused, InvalidArgument, DeployInProgress.
     """
     check_deadline(request.Deadline)
-    snapshot, faults, hazards = await env.store.dry_run(
-        lambda tx: _try_rollback(tx, stack, request.Revision)
+    snapshot, plan = await env.store.dry_run(
+        lambda tx: _try_rollback(tx, stack, request, StackImages({}))
     )
     images = await check_snapshot_images(env, snapshot)
 
     def change(tx: Transaction) -> StackDeployResponse:
+        if request.RestoreSecrets is False:
+            keep_deployed_secrets(tx, stack)
         if not request.Revision and (number := _abort(tx, stack, principal.author)):
-            return StackDeployResponse(Revision=number, IsAborted=True)
+            hazards = plan.Hazards if plan.IsAborted else []
+            return StackDeployResponse(
+                Revision=number, IsAborted=True, Hazards=hazards, Defaults=plan.Defaults
+            )
         _check_idle(tx, stack)
-        if faults:
-            raise StackRefused(stack, faults)
-        changeset = Changeset(tx, stack, principal.author)
+        if plan.Errors:
+            raise StackRefused(stack, plan.Errors)
+        changeset = Changeset(tx, stack, principal.author, restores_secrets=request.RestoreSecrets)
         baseline = take_snapshot(tx, stack, uses_stable_side=True)
         target = _find_rollback_target(tx, stack, request.Revision, baseline)
         if target.snapshot != snapshot:
             raise Conflict(f"stack {stack} has changed during the request: try again")
         apply_snapshot(changeset, images.pin_snapshot(snapshot))
         images.record(changeset)
-        summary = f"rollback to revision {target.number}"
-        return replace(_commit(changeset, baseline, summary, request.Deadline), Hazards=hazards)
+        summary = f"{ROLLBACK_SUMMARY}{target.number}"
+        response = _commit(changeset, baseline, summary, request.Deadline)
+        changes = reword_contents(response.Changes, changeset.defaults)
+        return replace(response, Changes=changes, Hazards=plan.Hazards, Defaults=changeset.defaults)
 
     return await env.store.update(change)
 
@@ -221,36 +258,78 @@ def _try_deploy(
     images.record(changeset)
     plan_id = _compute_plan_id(changeset)
     start_revision(changeset, baseline, "", request.Deadline)  # it counts towards the size limit
-    forecasts = _try_scheduler(changeset)
-    for service in filter(None, map(tx.services.get, changeset.pruned_ids)):
-        live = sum(map(_is_live, tx.tasks.by(service=service.id)))
-        forecasts[service.spec.Name] = TaskForecast(Stopped=live)
     return StackPlan(
         Stack=stack,
         ID=plan_id,
-        Changes=[
-            replace(change, Tasks=forecasts[change.Name]) if change.Kind == "service" else change
-            for change in changeset.changes
-        ],
+        Changes=_forecast_changes(changeset),
         Warnings=[*dict.fromkeys(changeset.warnings)],
         Errors=changeset.faults,
         Hazards=changeset.list_hazards(),
+        Defaults=changeset.defaults,
     )
 
 
 def _try_rollback(
-    tx: Transaction, stack: str, number: int
-) -> tuple[StackSnapshot, list[str], list[Hazard]]:
-    """Return a rollback's target, faults and hazards. Undoing a deploy is never refused."""
+    tx: Transaction, stack: str, request: StackRollbackRequest, images: StackImages
+) -> tuple[StackSnapshot, StackRollbackPlan]:
+    """Return a rollback's target and plan. Errors: NotFound, DeployInProgress."""
     latest = find_latest(tx, stack)
-    if latest is not None and not latest.state.is_final:
-        return StackSnapshot(), [], []
-    changeset = Changeset(tx, stack, "")
+    if latest is not None and not latest.state.is_final and not request.Revision:
+        return StackSnapshot(), _try_abort(tx, stack, request)
+    _check_idle(tx, stack)
+    changeset = Changeset(tx, stack, "", restores_secrets=request.RestoreSecrets)
     present = take_snapshot(tx, stack, uses_stable_side=True)
-    snapshot = _find_rollback_target(tx, stack, number, present).snapshot
-    apply_snapshot(changeset, snapshot)
-    _try_scheduler(changeset)
-    return snapshot, changeset.faults, changeset.list_hazards()
+    target = _find_rollback_target(tx, stack, request.Revision, present)
+    apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
+    images.record(changeset)
+    return target.snapshot, _to_rollback_plan(changeset, target.number)
+
+
+def _try_abort(tx: Transaction, stack: str, request: StackRollbackRequest) -> StackRollbackPlan:
+    """Plan to undo the deploy in progress. That is never refused, so its faults are warnings."""
+    if request.RestoreSecrets is False:
+        keep_deployed_secrets(tx, stack)
+    revision = find_latest(tx, stack)
+    assert revision is not None
+    if revision.state is DeployState.ROLLING_BACK:
+        return StackRollbackPlan(
+            Stack=stack, Revision=revision.number, IsAborted=True, Defaults=revision.defaults
+        )
+    removals = [*iter_removals(tx, revision)]
+    plan = _to_rollback_plan(undo_deploy(tx, revision), revision.number)
+    return replace(
+        plan,
+        IsAborted=True,
+        Changes=[*plan.Changes, *removals],
+        Warnings=[*plan.Warnings, *plan.Errors],
+        Errors=[],
+    )
+
+
+def _to_rollback_plan(changeset: Changeset, number: int) -> StackRollbackPlan:
+    changes = _forecast_changes(changeset)
+    return StackRollbackPlan(
+        Stack=changeset.stack,
+        Revision=number,
+        Changes=reword_contents(changes, changeset.defaults),
+        Warnings=[*dict.fromkeys(changeset.warnings)],
+        Errors=changeset.faults,
+        Hazards=changeset.list_hazards(),
+        Defaults=changeset.defaults,
+    )
+
+
+def _forecast_changes(changeset: Changeset) -> list[StackChange]:
+    """Return the changes, each service's with its effect on the tasks."""
+    tx = changeset.tx
+    forecasts = _try_scheduler(changeset)
+    for service in filter(None, map(tx.services.get, changeset.pruned_ids)):
+        live = sum(map(_is_live, tx.tasks.by(service=service.id)))
+        forecasts[service.spec.Name] = TaskForecast(Stopped=live)
+    return [
+        replace(change, Tasks=forecasts.get(change.Name)) if change.Kind == "service" else change
+        for change in changeset.changes
+    ]
 
 
 def _try_scheduler(changeset: Changeset) -> dict[str, TaskForecast]:
@@ -310,7 +389,7 @@ def _find_rollback_target(
         raise NotFound(f"stack {stack} has no history: only `skep stack deploy` records one")
     deployed = [revision for revision in revisions if revision.state is DeployState.DEPLOYED]
     is_current = revisions[-1] is find_matching(tx, stack, present)
-    earlier = deployed[:-1] if is_current else deployed
+    earlier = list_predecessors(deployed) if is_current else deployed
     candidates = [r for r in deployed if r.number == number] if number else earlier
     if not candidates:
         wanted = f"revision {number}" if number else "earlier revision"
@@ -322,9 +401,14 @@ def _find_rollback_target(
 
 def _compute_plan_id(changeset: Changeset) -> str:
     """Return a digest of the changes, and of the revision that they are based on."""
-    latest = find_latest(changeset.tx, changeset.stack)
+    tx = changeset.tx
+    latest = find_latest(tx, changeset.stack)
     content = msgspec.json.encode([changeset.stack, latest and latest.number, changeset.changes])
-    return hashlib.sha256(content).hexdigest()[:_PLAN_ID_LENGTH]
+    if changeset.defaults is StackDefaults.V0_3:
+        return hashlib.sha256(content).hexdigest()[:_PLAN_ID_LENGTH]
+    # The id goes into logs that lack the values of variables, and must not help to guess them.
+    key = "".join(cluster.root.key or cluster.root.manager_token for cluster in tx.clusters)
+    return hmac.new(key.encode(), content, "sha256").hexdigest()[:_PLAN_ID_LENGTH]
 
 
 def _summarize(changes: Sequence[StackChange]) -> str:

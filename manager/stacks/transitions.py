@@ -117,11 +117,16 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
         )
 
 
-def _roll_back(tx: Transaction, revision: StackRevision) -> StackRevision:
+def undo_deploy(tx: Transaction, revision: StackRevision) -> Changeset:
     """Restore all that can be restored. New services go first, to free their ports and hosts."""
     _remove_services(tx, revision, revision.created_ids)
     changeset = Changeset(tx, revision.stack, _ROLLBACK_AUTHOR, admit=partial(_admit, tx, revision))
     apply_baseline(changeset, revision.baseline, revision.meta.created_ns)
+    return changeset
+
+
+def _roll_back(tx: Transaction, revision: StackRevision) -> StackRevision:
+    changeset = undo_deploy(tx, revision)
     revision = replace(revision, watched=changeset.watched, snapshot=StackSnapshot())
     return fail(revision, "; ".join(changeset.faults), tx.now_ns) if changeset.faults else revision
 

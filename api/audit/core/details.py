@@ -26,7 +26,7 @@ from api.types.stacks import NAMESPACE_LABEL, StackDeployRequest, StackRollbackR
 Details = dict[str, Detail]
 
 _PROJECT_LABEL: Final = "com.docker.compose.project"
-_DRY_RUNS: Final = frozenset({"StackPlan", "SecretPlan", "ConfigPlan"})
+_DRY_RUNS: Final = frozenset({"StackPlan", "StackRollbackPlan", "SecretPlan", "ConfigPlan"})
 _SUMMARIZED: Final = frozenset(
     {
         *("ContainerPrune", "NetworkPrune", "VolumePrune", "StackDeploy", "StackRollback"),
@@ -159,8 +159,9 @@ def _describe_body(body: object) -> Details:
         case StackDeployRequest():
             images = dict.fromkeys(filter(None, map(_get_image, body.Spec.Services)))
             details = {"images": list(images), "prune": body.Prune}
+            details["restore_secrets"] = bool(body.RestoreSecrets)
         case StackRollbackRequest():
-            details = {"to": body.Revision}
+            details = {"to": body.Revision, "restore_secrets": bool(body.RestoreSecrets)}
         case NodeSpec():
             details = {"role": body.Role, "availability": body.Availability}
         case NetworkConnectRequest() | NetworkDisconnectRequest():

@@ -29,6 +29,11 @@ from manager.core.rollout.changes import (
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_admission import check_certificate
+from manager.secrets.core.kept_versions import (
+    describe_kept_secrets,
+    keeps_secrets,
+    with_present_secrets,
+)
 from manager.secrets.core.references import find_newest_versions, with_versions
 from manager.trust.admission import ImageAdmission, ImageChange, admit_image
 from process.times import to_api_time
@@ -72,29 +77,36 @@ def _render_revisions(view: View, service: Service) -> list[ServiceRevision]:
 
 
 async def roll_back_to_revision(
-    env: ClusterEnv, ref: str, number: int, principal: Principal
+    env: ClusterEnv,
+    ref: str,
+    number: int,
+    principal: Principal,
+    restores_secrets: bool | None = None,
 ) -> ServiceUpdateResponse:
     """Roll a service back to an earlier revision, following its rollback config.
 
     The replica count and the service's labels, other than task labels, are preserved.
+    restores_secrets: whether secrets return to the revision's versions; None for the default.
     Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken, UntrustedImage.
     """
     image = await admit_revision(env, await find_current_service(env, ref), number)
 
     def change(tx: Transaction) -> ServiceUpdateResponse:
         service = resolve_service(tx.services, ref)
+        keeps = keeps_secrets(tx, service) if restores_secrets is None else not restores_secrets
         updated = replace(
-            with_revision(tx, service, number, image),
+            with_revision(tx, service, number, image, use_present_secrets=keeps),
             update_status=manual_rollback_status(tx.now_ns),
         )
         rollout = active_rollout(tx, service.id)
         if rollout is not None and service.spec == updated.spec:
             return ServiceUpdateResponse()  # already in progress
+        kept = describe_kept_secrets(tx, _get_revision(tx, service, number).spec, updated.spec)
         updated = tx.services.update(updated)
         record_revision(tx, service, updated, principal.author)
         if rollout is not None:
             supersede_rollout(tx, updated, rollout)
-        return build_rollback_response(tx, service.id, image.record(tx, service.id))
+        return build_rollback_response(tx, service.id, [*kept, *image.record(tx, service.id)])
 
     return await env.store.update(change)
 
@@ -120,10 +132,12 @@ def with_revision(
     image: ImageAdmission,
     *,
     use_latest_secrets: bool = False,
+    use_present_secrets: bool = False,
 ) -> Service:
     """Return the service with the task template and endpoint spec of a revision.
 
     use_latest_secrets: use the newest versions of the revision's secrets and configs.
+    use_present_secrets: leave the secrets, but not the configs, as the service has them.
     Errors:  NoSuchRevision, ReferencesMissing, PublishedPortTaken.
     """
     revision = _get_revision(tx, service, number)
@@ -137,6 +151,8 @@ def with_revision(
         EndpointSpec=revision.spec.EndpointSpec,
         Labels=with_revision_labels(service, revision),
     )
+    if use_present_secrets:
+        spec = with_present_secrets(tx, service, spec)
     check_references(tx, spec)
     check_ports(tx, spec, service.id)
     check_certificate(tx, spec, service)

@@ -54,6 +54,7 @@ from manager.gateway.core.admission import admit_route_change
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.warnings import iter_gateway_warnings, iter_outage_warnings
+from manager.secrets.core.kept_versions import describe_kept_secrets, find_rollback_spec
 from manager.secrets.core.references import describe_older_versions, without_versions
 from manager.secrets.expiry.core.expiry import describe_expired_references
 from manager.trust.admission import ImageChange, admit_image
@@ -216,14 +217,18 @@ async def roll_back_service(
             return build_rollback_response(tx, service.id)
         if service.previous_spec is None:
             raise NoPreviousSpec(service.id)
-        check_references(tx, service.previous_spec)
-        check_ports(tx, service.previous_spec, service.id)
-        check_certificate(tx, service.previous_spec, service)
-        rolled_back = _with_previous_spec(service, image.pin(service.previous_spec), tx.now_ns)
+        previous = find_rollback_spec(tx, service)
+        check_references(tx, previous)
+        check_ports(tx, previous, service.id)
+        check_certificate(tx, previous, service)
+        rolled_back = _with_previous_spec(service, image.pin(previous), tx.now_ns)
+        if previous != service.previous_spec:  # no task has run with it
+            rolled_back = replace(rolled_back, spec_version=next_spec_version(service))
         record_revision(
             tx, service, tx.services.update(rolled_back, version=base_version), principal.author
         )
-        return build_rollback_response(tx, service.id, image.record(tx, service.id))
+        kept = describe_kept_secrets(tx, service.previous_spec, previous)
+        return build_rollback_response(tx, service.id, [*kept, *image.record(tx, service.id)])
 
     return await env.store.update(change)
 

@@ -32,6 +32,7 @@ from manager.core.revisions import delete_revisions, record_revision
 from manager.core.store.transaction import Transaction
 from manager.core.task_state import apply_status
 from manager.core.task_version import with_wire_version
+from manager.secrets.core.kept_versions import find_rollback_spec
 from manager.secrets.reload.core.progress import request_reload
 from process.times import to_api_time
 
@@ -133,10 +134,13 @@ def _apply_service_action(
             assert service.previous_spec is not None, (
                 "a rollback is planned only with a previous spec"
             )
+            previous = find_rollback_spec(tx, service)
             rolled_back = replace(
                 service,
-                spec=keep_count(service, service.previous_spec),
-                spec_version=service.previous_spec_version,
+                spec=keep_count(service, previous),
+                spec_version=service.previous_spec_version
+                if previous == service.previous_spec
+                else max(service.meta.version_index, service.spec_version + 1),
                 registry_auth=service.previous_registry_auth,
                 previous_spec=None,
                 update_status=status,

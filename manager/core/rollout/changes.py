@@ -21,7 +21,7 @@ from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Analysis, Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.dirty import SideClassifier, is_dirty
+from manager.core.orchestrator.dirty import SideClassifier, differs_beyond_versions, is_dirty
 from manager.core.revisions import record_revision, revisions_of
 from manager.core.rollout.history import with_result
 from manager.core.rollout.machine import Verdict, apply_analysis
@@ -34,6 +34,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS, SERVICES
 from manager.core.store.transaction import Transaction
 from manager.notifications.core.queue import with_notification
+from manager.secrets.core.kept_versions import keeps_secrets, with_rotations_of
 from manager.secrets.core.references import describe_older_versions
 from manager.secrets.reload.core.eligibility import is_reload
 from process.times import to_api_time
@@ -109,7 +110,18 @@ def record_service_change(tx: Transaction, before: Service, after: Service, auth
         return  # a canary would need new tasks, which the service's change mode declines
     stable = revisions[-2].number if rollout is None else supersede_rollout(tx, after, rollout)
     if policy.strategy is not Strategy.ROLLING and stable:
+        if rollout is not None and stable == rollout.stable and keeps_secrets(tx, after):
+            _pass_rotation_to_stable(tx, before, after, stable)
         _start_rollout(tx, after, stable, revisions[-1].number)
+
+
+def _pass_rotation_to_stable(tx: Transaction, before: Service, after: Service, stable: int) -> None:
+    """Give the stable side a rotation whose rollout another change replaces: an abort keeps it."""
+    revision = _get_revision(tx, after, stable)
+    spec = with_rotations_of(tx, before.spec, revision.spec)
+    if spec != revision.spec and differs_beyond_versions(after.spec, spec):
+        # A negative version cannot collide with those of the service's own specs.
+        tx.revisions.update(replace(revision, spec=spec, spec_version=-after.spec_version))
 
 
 def _update_analysis(tx: Transaction, rollout: Rollout, policy: RolloutPolicy) -> Rollout:

@@ -45,7 +45,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "confinement": 3,
         "started_releases": 4,
     },
-    Secret: {"records": 3, "last_removed_number": 3, "owner": 3},
+    Secret: {"records": 3, "last_removed_number": 3, "owner": 3, "removed_values": 4},
     Config: {"records": 3, "last_removed_number": 3, "owner": 3},
     Network: {"owner": 3},
     Node: {"gateway_networks": 3, "drain": 3},

@@ -19,8 +19,10 @@ from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import T, get_last_number, list_versions
 from manager.secrets.core.names import VERSION_OF_LABEL, format_old_version_name, get_original_name
+from manager.secrets.core.old_values import merge_removed_values
 
 RECORDS_SCHEMA: Final = FIELDS[Secret]["records"]
+_REMOVED_VALUES_SCHEMA: Final = FIELDS[Secret]["removed_values"]
 _MAX_RECORDS: Final = 10
 """The records that one object keeps, however often rollbacks return to it."""
 
@@ -87,10 +89,15 @@ def remove_version(tx: Transaction, table: Table[T], version: T) -> None:
     """Remove a version. The others keep their numbers, and its number is not given again."""
     rows, name = tx.rows(table), get_original_name(version)
     last_number = _store_numbers(tx, table, name)
+    removed = rows.require(version.id)
     rows.remove(version.id)
     remaining = list_versions(rows, name)
     if remaining and tx.schema >= RECORDS_SCHEMA and get_last_number(remaining) < last_number:
         rows.update(replace(remaining[-1], last_removed_number=last_number))
+    if remaining and isinstance(removed, Secret) and tx.schema >= _REMOVED_VALUES_SCHEMA:
+        heir = tx.secrets.require(remaining[-1].id)
+        if (values := merge_removed_values(heir, removed)) != heir.removed_values:
+            tx.secrets.update(replace(heir, removed_values=values))
 
 
 def _find_owner(rows: Rows[T], name: str) -> str:

@@ -17,6 +17,7 @@ from manager.core.objects.stack import SavedContent, SavedService, StackSnapshot
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from manager.secrets.core.kept_versions import keeps_secrets, with_rotations_of
 from manager.secrets.core.names import is_older_version
 
 
@@ -54,6 +55,8 @@ def take_snapshot(
     for service in list_services(view, stack):
         rollout = active_rollout(view, service.id) if uses_stable_side else None
         saved = service if rollout is None else stable_service(view, service, rollout)
+        if rollout is not None and keeps_secrets(view, service):  # a rotation is no canary's code
+            saved = replace(saved, spec=with_rotations_of(view, service.spec, saved.spec))
         if service.id not in without_ids:
             spec = with_network_names(view, saved.spec)
             services[spec.Name] = SavedService(spec, saved.registry_auth)

@@ -112,8 +112,9 @@ class Shop(Cluster):
         self.start(spec, **options)
         return self.settle()
 
-    def roll_back(self, number: int = 0) -> DeployState:
-        self.call(roll_back_stack(self.env, "shop", StackRollbackRequest(Revision=number), SYSTEM))
+    def roll_back(self, number: int = 0, **options: Any) -> DeployState:
+        request = StackRollbackRequest(Revision=number, **options)
+        self.call(roll_back_stack(self.env, "shop", request, SYSTEM))
         return self.settle()
 
     def settle(self) -> DeployState:

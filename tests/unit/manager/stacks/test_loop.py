@@ -359,7 +359,7 @@ def test_history_is_bounded_and_keeps_the_secrets_of_its_revisions(shop: Shop) -
         shop.call(remove_object(shop.env, SECRET, oldest.id))
     with pytest.raises(NotFound):
         shop.roll_back(2)
-    assert shop.roll_back(3) is S.DEPLOYED
+    assert shop.roll_back(3, RestoreSecrets=True) is S.DEPLOYED
     assert shop.view.secrets.find(name="shop_key").id == oldest.id
 
 

@@ -1,0 +1,106 @@
+"""Keep a service's secrets as they are when its code goes back. Configs are code, and go back.
+
+This applies to the services of stacks with the defaults 0.4.0. Other services return to the
+versions in their earlier spec, as Docker's do, and get a warning.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from api.task_labels import has_same_tasks
+from api.types.secrets import SecretReference
+from api.types.services import ServiceSpec, UpdateState
+from api.types.stacks import NAMESPACE_LABEL, StackDefaults
+from manager.core.objects.service import Service
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.secrets.core.names import get_original_name
+from manager.secrets.core.references import with_versions
+
+
+def keeps_secrets(view: View | Transaction, service: Service) -> bool:
+    """Return whether a service's rollbacks leave its secrets alone by default."""
+    revisions = view.stack_revisions.by(stack=service.spec.Labels.get(NAMESPACE_LABEL, ""))
+    latest = max(revisions, key=lambda revision: revision.number, default=None)
+    return latest is not None and latest.defaults is not StackDefaults.V0_3
+
+
+def with_present_secrets(
+    view: View | Transaction, service: Service, target: ServiceSpec
+) -> ServiceSpec:
+    """Return an earlier spec with the versions that the service has, or else the current ones.
+
+    The versions that an unfinished update has brought go back: they may be why it fails.
+    """
+    present = _index_by_name(view, service.spec)
+    status = service.update_status
+    if status is not None and status.State in (UpdateState.UPDATING, UpdateState.PAUSED):
+        present |= {
+            name: version_id
+            for name, version_id in _index_by_name(view, service.previous_spec).items()
+            if name in present
+        }
+    new_ids = {}
+    for name, old_id in _index_by_name(view, target).items():
+        current = view.secrets.find(name=name)
+        new_ids[old_id] = present.get(name, old_id if current is None else current.id)
+    return _with_ids(target, new_ids)
+
+
+def find_rollback_spec(view: View | Transaction, service: Service) -> ServiceSpec:
+    """Return the spec that undoes a service's last update. A rotation alone is undone whole."""
+    previous = service.previous_spec
+    assert previous is not None
+    if not keeps_secrets(view, service):
+        return previous
+    kept = with_present_secrets(view, service, previous)
+    return previous if has_same_tasks(kept, service.spec) else kept
+
+
+def with_rotations_of(
+    view: View | Transaction, canary: ServiceSpec, stable: ServiceSpec
+) -> ServiceSpec:
+    """Return a rollout's stable spec with the versions of its canary, if only these differ."""
+    present = _index_by_name(view, canary)
+    old_ids = _index_by_name(view, stable)
+    rotated = _with_ids(stable, {id_: present.get(name, id_) for name, id_ in old_ids.items()})
+    return rotated if has_same_tasks(rotated, canary) else stable
+
+
+def describe_kept_secrets(
+    view: View | Transaction, earlier: ServiceSpec, restored: ServiceSpec
+) -> list[str]:
+    """Return a warning for each secret that a rollback to the spec `earlier` has left alone."""
+    kept = _index_by_name(view, restored)
+    return [
+        f"secret {name} was not rolled back: the service keeps the value of the later rotation. "
+        "`skep service rollback --to REVISION --restore-secrets` returns to a revision's value"
+        for name, version_id in _index_by_name(view, earlier).items()
+        if kept.get(name, version_id) != version_id
+    ]
+
+
+def list_secret_references(spec: ServiceSpec | None) -> list[SecretReference]:
+    """Return a service's references to secrets."""
+    container = None if spec is None else spec.TaskTemplate.ContainerSpec
+    return [] if container is None else container.Secrets
+
+
+def _index_by_name(view: View | Transaction, spec: ServiceSpec | None) -> dict[str, str]:
+    """Return the id of each secret, by name. An older version that has its own name is pinned."""
+    return {
+        reference.SecretName: reference.SecretID
+        for reference in list_secret_references(spec)
+        if (version := view.secrets.get(reference.SecretID)) is None
+        or get_original_name(version) == reference.SecretName
+    }
+
+
+def _with_ids(spec: ServiceSpec, new_ids: Mapping[str, str]) -> ServiceSpec:
+    changed = {old_id: new_id for old_id, new_id in new_ids.items() if old_id != new_id}
+    if not changed:
+        return spec
+    return replace(spec, TaskTemplate=with_versions(spec.TaskTemplate, changed))

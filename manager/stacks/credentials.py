@@ -1,0 +1,274 @@
+"""Keep rotated secrets through a stack's deploys and rollbacks, and name changed credentials."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from api.field_changes import get_variable_name, is_password_name
+from api.types.hazards import Hazard, HazardKind
+from api.types.secrets import SecretSpec
+from api.types.services import ServiceSpec, UpdateState
+from api.types.stacks import DeployState, StackDefaults, StackDeployRequest
+from manager.core.image_registry import get_registry
+from manager.core.objects.secret import Secret
+from manager.core.objects.service import Service
+from manager.core.objects.stack import SavedContent, SavedService, StackSnapshot
+from manager.core.store.transaction import Transaction
+from manager.secrets.core.history import get_current_since_ns, get_number, list_older_versions
+from manager.secrets.core.kept_versions import list_secret_references
+from manager.secrets.core.names import get_original_name
+from manager.secrets.core.old_values import find_replaced_number
+from manager.secrets.core.references import find_newest_versions, with_versions
+from manager.secrets.core.usage import list_services_using
+from manager.secrets.expiry.core.label import inherit_labels
+from manager.secrets.generate.core.settings import is_generated
+from manager.secrets.source_specs import keeps_value
+from manager.stacks.changeset import Changeset
+from manager.stacks.core.history import find_latest
+
+_CHANGE_ON_SERVER = "change it in the database too, as with PostgreSQL's ALTER ROLE"
+
+
+def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) -> SecretSpec:
+    """Return a file's secret, with the current value if the file has one that was rotated away."""
+    tx, name = changeset.tx, current.spec.Name
+    is_own_file = spec.Driver is None and bool(spec.Data) and changeset.owns(current.spec.Labels)
+    number = find_replaced_number(tx.secrets, current, spec.Data) if is_own_file else 0
+    if not number or not _keeps(changeset) or _is_taken_back(changeset, current, spec.Data):
+        return spec
+    _add_hazard(
+        changeset,
+        f"secret {name}",
+        f"the file's value is outdated and is not deployed: it is that of version {number}. "
+        f"The services keep the present value, version {get_number(tx.secrets, current)}",
+        "put the present value into the file, or declare the secret `external`. To return to the "
+        "outdated value, add --restore-secrets",
+    )
+    if current.spec.Driver is not None:  # its labels are the settings of its source
+        return current.spec
+    labels = inherit_labels(spec.Labels, current.spec.Labels)
+    return replace(current.spec, Labels=labels)
+
+
+def keep_credentials(changeset: Changeset, snapshot: StackSnapshot) -> StackSnapshot:
+    """Return a rollback's target with the present secrets and logins, unless they go back too."""
+    if not _keeps(changeset):
+        return snapshot
+    return replace(
+        snapshot,
+        contents=[_keep_secret(changeset, saved) for saved in snapshot.contents],
+        services={name: _keep_login(changeset, s) for name, s in snapshot.services.items()},
+    )
+
+
+def keep_deployed_secrets(tx: Transaction, stack: str) -> None:
+    """Make the rollback of the deploy in progress leave the secrets that it has changed."""
+    revision = find_latest(tx, stack)
+    if revision is None or revision.state not in (DeployState.DEPLOYING, DeployState.PAUSED):
+        return
+    kept: dict[str, Secret] = {}
+    for saved in revision.baseline.contents:
+        version = tx.secrets.get(saved.id)
+        current = version and tx.secrets.find(name=get_original_name(version))
+        if current is not None and current.id != saved.id:
+            kept[saved.id] = current
+    new_ids = {old_id: current.id for old_id, current in kept.items()}
+
+    def keep(saved: SavedService) -> SavedService:
+        template = with_versions(saved.spec.TaskTemplate, new_ids)
+        return replace(saved, spec=replace(saved.spec, TaskTemplate=template))
+
+    baseline = replace(
+        revision.baseline,
+        services={name: keep(saved) for name, saved in revision.baseline.services.items()},
+        contents=[
+            SavedContent(kept[saved.id].id, kept[saved.id].spec.Labels)
+            if saved.id in kept
+            else saved
+            for saved in revision.baseline.contents
+        ],
+    )
+    created_ids = [id_ for id_ in revision.created_ids if id_ not in new_ids.values()]
+    tx.stack_revisions.update(replace(revision, baseline=baseline, created_ids=created_ids))
+
+
+def find_rotations(tx: Transaction, baseline: StackSnapshot, since_ns: int) -> dict[str, str]:
+    """Map the versions of a baseline to those that other commands have made current since then."""
+    return {
+        old_id: newest.id
+        for saved in baseline.services.values()
+        for old_id, newest in find_newest_versions(tx, saved.spec.TaskTemplate).items()
+        if get_current_since_ns(newest) > since_ns
+    }
+
+
+def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> None:
+    """Name the change of a secret's value. Call this before the change is written."""
+    tx, name = changeset.tx, current.spec.Name
+    if current.spec.Data and current.spec.Data == new.spec.Data:
+        return
+    present = get_number(tx.secrets, current)
+    if earlier := new.spec.Data and find_replaced_number(tx.secrets, current, new.spec.Data):
+        message = (
+            f"its rotation is undone: the present value, version {present}, is replaced with the "
+            f"earlier value of version {earlier}, which may be revoked or leaked"
+        )
+        remedy = "add --keep-secrets to keep the present value"
+        if changeset.restores_secrets:
+            remedy = "replace --restore-secrets with --keep-secrets to keep the present value"
+        elif changeset.defaults is StackDefaults.V0_3 and not _is_deploying(changeset):
+            remedy += "; a deploy with --defaults 0.4.0 makes that the stack's default"
+        elif _is_taken_back(changeset, current, new.spec.Data):
+            message = f"its rotation has failed: it returns to the value of version {earlier}"
+    else:
+        holders = [
+            service.spec.Name
+            for service in _list_users(tx, current)
+            if _has_data(service.spec) and changeset.owns(service.spec.Labels)
+        ]
+        holder = f"the data of {', '.join(holders)}" if holders else "a server"
+        message = f"it gets another value, and {holder} may still have the present one"
+        remedy = f"if it is a password, {_CHANGE_ON_SERVER}"
+        if changeset.restores_secrets is not False:
+            remedy += ". If the deploy fails, the value goes back unless you add --keep-secrets"
+    _add_hazard(changeset, f"secret {name}", message, remedy)
+
+
+def add_variable_hazards(changeset: Changeset) -> None:
+    """Name each changed password among the variables of a service that has data."""
+    for change in changeset.changes:
+        names = [
+            name
+            for field in change.Fields
+            if field.New and is_password_name(name := get_variable_name(field))
+        ]
+        service = changeset.tx.services.find(name=change.Name) if names else None
+        if service is not None and _has_data(service.spec):
+            _add_hazard(
+                changeset,
+                f"service {change.Name}",
+                f"{', '.join(names)} changes, but a database reads such a variable only at its "
+                "first start: its data keeps the password that it has",
+                f"{_CHANGE_ON_SERVER}, or leave the variable as it is",
+            )
+
+
+def add_login_hazards(changeset: Changeset, request: StackDeployRequest) -> None:
+    """Name the services whose nodes have no login that their image's registry accepts."""
+    for name in request.DeniedServices:
+        service = changeset.tx.services.find(name=name)
+        if service is None or not changeset.owns(service.spec.Labels):
+            continue
+        registry = get_registry(service.spec.TaskTemplate)
+        is_changed = any(change.Name == name for change in changeset.changes)
+        previous = ((is_changed and service.previous_spec) or service.spec).TaskTemplate
+        if request.RegistryAuth.get(name):
+            problem = f"{registry} refuses the login for its image"
+        elif service.registry_auth and get_registry(previous) == registry:
+            continue  # the nodes get the login of an earlier deploy
+        else:
+            problem = f"{registry} does not give out its image without a login"
+        hazard = Hazard(
+            Kind=HazardKind.REGISTRY,
+            Object=f"service {name}",
+            Message=f"{problem}, so only a node that has the image can run it",
+            Remedy=f"run `docker login {registry}`, and deploy with --with-registry-auth",
+        )
+        changeset.hazards.append(hazard)
+
+
+def _keeps(changeset: Changeset) -> bool:
+    if changeset.restores_secrets is None:
+        return changeset.defaults is not StackDefaults.V0_3
+    return not changeset.restores_secrets
+
+
+def _is_deploying(changeset: Changeset) -> bool:
+    latest = find_latest(changeset.tx, changeset.stack)
+    return latest is not None and not latest.state.is_final
+
+
+def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
+    tx = changeset.tx
+    version = tx.secrets.get(saved.id)
+    if version is None:
+        return saved
+    name = get_original_name(version)
+    current = tx.secrets.find(name=name)
+    if current is None:  # it was pruned, and its last value returns
+        versions = list_older_versions(tx.secrets, name)
+        last = max(versions, key=lambda other: get_number(tx.secrets, other))
+        return SavedContent(last.id, saved.labels) if last.spec.Driver is None else saved
+    # The place in Vault or in a driver's store is code, and the value follows from it.
+    has_source = version.spec.Driver is not None and not is_generated(version.spec)
+    if (
+        has_source
+        or current.id == version.id
+        or keeps_value(current, version.spec)
+        or not changeset.owns(current.spec.Labels)
+        or _is_taken_back(changeset, current, version.spec.Data)
+    ):
+        return saved
+    if current.spec.Data != version.spec.Data:
+        _add_hazard(
+            changeset,
+            f"secret {name}",
+            f"it is not rolled back: the services keep the present value, version "
+            f"{get_number(tx.secrets, current)}, although the revision ran with version "
+            f"{get_number(tx.secrets, version)}",
+            "none if the earlier code works with the present value. To return to the revision's "
+            "value, add --restore-secrets",
+        )
+    return SavedContent(current.id, current.spec.Labels)
+
+
+def _keep_login(changeset: Changeset, saved: SavedService) -> SavedService:
+    service = changeset.tx.services.find(name=saved.spec.Name)
+    if service is None or not service.registry_auth or not changeset.owns(service.spec.Labels):
+        return saved
+    is_same = get_registry(service.spec.TaskTemplate) == get_registry(saved.spec.TaskTemplate)
+    return replace(saved, registry_auth=service.registry_auth) if is_same else saved
+
+
+def _is_taken_back(changeset: Changeset, current: Secret, data: bytes) -> bool:
+    """Return whether the last rotation has failed: every service is still, or again, on `data`."""
+    tx = changeset.tx
+
+    def has_data(service: Service) -> bool:
+        status = service.update_status
+        is_paused = status is not None and status.State == UpdateState.PAUSED
+        specs = [service.spec, service.previous_spec] if is_paused else [service.spec]
+        return any(
+            newest.id == current.id and tx.secrets.require(old_id).spec.Data == data
+            for spec in filter(None, specs)
+            for old_id, newest in find_newest_versions(tx, spec.TaskTemplate).items()
+        )
+
+    users = [service for service in _list_users(tx, current) if service.job is None]
+    return changeset.restores_secrets is None and bool(users) and all(map(has_data, users))
+
+
+def _list_users(tx: Transaction, current: Secret) -> list[Service]:
+    """Return the services whose spec has any version of a secret, sorted by name."""
+    older = list_older_versions(tx.secrets, current.spec.Name)
+    ids = {current.id, *(version.id for version in older)}
+    users = [
+        service
+        for service in list_services_using(tx, ids)
+        if any(reference.SecretID in ids for reference in list_secret_references(service.spec))
+    ]
+    return sorted(users, key=lambda service: service.spec.Name)
+
+
+def _has_data(spec: ServiceSpec) -> bool:
+    container = spec.TaskTemplate.ContainerSpec
+    return container is not None and any(
+        not mount.ReadOnly and mount.Type != "tmpfs" and not mount.Target.endswith(".sock")
+        for mount in container.Mounts
+    )
+
+
+def _add_hazard(changeset: Changeset, subject: str, message: str, remedy: str) -> None:
+    changeset.hazards.append(
+        Hazard(Kind=HazardKind.CREDENTIAL, Object=subject, Message=message, Remedy=remedy)
+    )
