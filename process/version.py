@@ -24,13 +24,25 @@ def revision(git_dir: Path = _GIT_DIR) -> str:
 
     `git_dir` is a repository's directory, or the `.git` file of a linked worktree.
     """
-    if gitdir_line := _read(git_dir):
-        git_dir = git_dir.parent / gitdir_line.removeprefix("gitdir: ")
-    head = _read(git_dir / "HEAD") or _read(_REVISION_FILE) or _read_installed_commit()
+    git_dir = find_git_dir(git_dir)
+    if _read(git_dir / "HEAD"):
+        return read_head(git_dir)[:7]
+    return (_read(_REVISION_FILE) or _read_installed_commit())[:7]
+
+
+def find_git_dir(dot_git: Path) -> Path:
+    """Return a checkout's Git directory, which the `.git` file of a linked worktree names."""
+    gitdir_line = _read(dot_git)
+    return dot_git.parent / gitdir_line.removeprefix("gitdir: ") if gitdir_line else dot_git
+
+
+def read_head(git_dir: Path) -> str:
+    """Return the commit that is checked out, "" if there is none."""
+    head = _read(git_dir / "HEAD")
     if head.startswith("ref: "):
         common_dir = git_dir / (_read(git_dir / "commondir") or ".")
         head = _resolve_ref(common_dir, head.removeprefix("ref: "))
-    return head[:7]
+    return head
 
 
 def _read_installed_commit() -> str:

@@ -319,7 +319,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "StackPlan": classify("Stack ID", Warnings=MESSAGE, Errors=MESSAGE),
         "StackRollbackPlan": classify("Stack", Warnings=MESSAGE, Errors=MESSAGE),
         "StackDeployResponse": classify(Warnings=MESSAGE),
-        "StackHistoryEntry": classify("Summary Author CreatedAt EndedAt", Reason=MESSAGE, Errors=MESSAGE),
+        "StackHistoryEntry": classify("Summary Author CreatedAt EndedAt Message Commit Images", Reason=MESSAGE, Errors=MESSAGE),
         "FailedTask": classify("Name Node", Error=MESSAGE, Log=LOGS, HealthOutput=LOGS, Note=MESSAGE),
         "StackServiceStatus": classify("Name Image", Message=MESSAGE),
         "StackStatus": classify("Name"),

@@ -21,6 +21,11 @@ IMAGE_LABEL = "com.docker.stack.image"
 DEFAULT_DEADLINE_NS = 600 * 10**9
 """How long a deploy may go without progress, unless its request sets another time."""
 
+MAX_MESSAGE_LENGTH = 4000
+MAX_COMMIT_LENGTH = 100
+DIRTY_SUFFIX = "-dirty"
+"""The end of a revision's commit if its checkout had other changes."""
+
 ABORTED_BY = "aborted by "
 """The start of a revision's reason if a user rolled back its deploy. The user's name follows."""
 
@@ -59,6 +64,8 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     RegistryAuth: credentials by service name, encoded as in X-Registry-Auth. Other services keep
     their stored credentials.
     Deadline: nanoseconds without progress after which the deploy is rolled back.
+    Message, Commit: notes for the history. CheckoutCommit stands in for an empty Commit, unless the
+    stack has the defaults 0.3.0.
     PlanID: deploy only if the changes are still those of this plan.
     Defaults: switch the stack to these defaults. Without it, a new stack gets the newest.
     RestoreSecrets: whether a secret may return to a value that a rotation has replaced. Without
@@ -70,6 +77,9 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Prune: bool = False
     RegistryAuth: dict[str, str] = field(default_factory=dict)
     Deadline: int = DEFAULT_DEADLINE_NS
+    Message: str = ""
+    Commit: str = ""
+    CheckoutCommit: str = ""
     PlanID: str = ""
     Defaults: StackDefaults | None = None
     RestoreSecrets: bool | None = None
@@ -83,6 +93,7 @@ class StackRollbackRequest(Struct, frozen=True, kw_only=True, omit_defaults=True
     """
 
     Revision: int = 0
+    Message: str = ""
     Deadline: int = DEFAULT_DEADLINE_NS
     RestoreSecrets: bool | None = None
 
@@ -207,6 +218,8 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
 
     Summary: the changed objects, or the revision that a rollback restored.
     Errors: the errors of the tasks that made the deploy fail.
+    Commit: a rollback has that of the revision that it restored.
+    Images: by service; none if the deploy has failed.
     """
 
     Number: int
@@ -217,6 +230,9 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     CreatedAt: str
     EndedAt: str | None
     Errors: list[str]
+    Message: str = ""
+    Commit: str = ""
+    Images: dict[str, str] = field(default_factory=dict)
 
 
 class FailedTask(Struct, frozen=True, kw_only=True):

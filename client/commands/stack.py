@@ -8,11 +8,13 @@ from collections.abc import Iterator, Sequence
 from api.types.stacks import StackHistoryEntry, StackStatus
 from client.command import Command, UsageError
 from client.commands.stack_format import format_result, format_service_state
+from client.commands.stack_notes import format_note_cells, format_notes
 from client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
 from client.connection.api_client import api_path, connect
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_listing, print_object
 from client.output.table import format_table
+from client.output.terminal import is_terminal
 from client.times import format_time
 
 
@@ -47,6 +49,11 @@ def _format_revision(revision: StackHistoryEntry) -> Sequence[str]:
 
 def _add_history_arguments(parser: argparse.ArgumentParser) -> None:
     add_stack_argument(parser)
+    parser.add_argument(
+        "--wide",
+        action="store_true",
+        help="add commits, images and messages (default on a terminal, or if there is a note)",
+    )
     add_format_flags(parser, quiet_help="print only revision numbers")
 
 
@@ -54,7 +61,15 @@ def _show_history(args: argparse.Namespace) -> int:
     path = api_path("stacks", args.stack, "revisions")
     revisions = connect(args).get(path, list[StackHistoryEntry])
     headings = ("REVISION", "STATE", "CREATED", "BY", "DESCRIPTION")
-    print_listing(args, revisions, headings, _format_revision)
+    if args.wide or is_terminal() or any(r.Message or r.Commit for r in revisions):
+        print_listing(
+            args,
+            revisions,
+            (*headings, "COMMIT", "IMAGES", "MESSAGE"),
+            lambda revision: (*_format_revision(revision), *format_note_cells(revision, revisions)),
+        )
+    else:  # the columns that scripts of release 0.3.0 read
+        print_listing(args, revisions, headings, _format_revision)
     return ExitCode.OK
 
 
@@ -88,6 +103,7 @@ def _format_status(status: StackStatus) -> Iterator[str]:
         yield f"Stack {status.Name} has no revisions: `skep stack deploy` takes it over."
     else:
         yield from format_result(status.Name, status.Revision, status.FailedTasks)
+        yield from format_notes(status.Revision)
     rows = [
         (
             s.Name,

@@ -22,6 +22,7 @@ from client.command import Command, UsageError
 from client.commands.stack import add_stack_argument
 from client.commands.stack_files import add_file_arguments, load_from_arguments
 from client.commands.stack_format import format_changes, format_plan, format_rollback_plan
+from client.commands.stack_notes import add_commit_flag, add_message_flag, with_notes
 from client.commands.stack_secrets import (
     add_secret_flags,
     check_keeps_secrets,
@@ -30,12 +31,15 @@ from client.commands.stack_secrets import (
 )
 from client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
 from client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
+from client.connection.compatibility import require_newer_manager
 from client.credentials import find_registry_auth
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
 from client.output.hazards import print_hazards
 from client.output.terminal import print_error, print_lines, print_warning, print_warnings
 from client.waiting import is_transient, parse_seconds
+
+_NEWER_FLAGS = ("message", "commit")
 
 
 def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
@@ -67,6 +71,7 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
+    add_message_flag(parser)
     parser.add_argument(
         "--deadline",
         type=parse_seconds,
@@ -144,6 +149,7 @@ def _add_deploy_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--plan", metavar="ID", help="deploy only if the changes are still those of this plan"
     )
+    add_commit_flag(parser)
     _add_progress_arguments(parser)
 
 
@@ -154,7 +160,7 @@ def _deploy(args: argparse.Namespace) -> int:
     request = replace(
         _build_request(api, args), Deadline=round(args.deadline * 1e9), PlanID=args.plan or ""
     )
-    return _start(api, args, request.Spec.Name, "deploy", request)
+    return _start(api, args, request.Spec.Name, "deploy", with_notes(request, args))
 
 
 def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
@@ -173,7 +179,7 @@ def _roll_back(args: argparse.Namespace) -> int:
     if args.to is not None and args.to < 1:
         raise UsageError("--to needs a revision number: they count from 1")
     request = StackRollbackRequest(Revision=args.to or 0, Deadline=round(args.deadline * 1e9))
-    request = replace(request, RestoreSecrets=args.restore_secrets)
+    request = replace(request, RestoreSecrets=args.restore_secrets, Message=args.message)
     if args.dry_run:
         return _plan_rollback(args, request)
     return _start(connect(args), args, args.stack, "rollback", request)
@@ -196,6 +202,7 @@ def _start(api: ApiClient, args: argparse.Namespace, stack: str, verb: str, body
     _check_reachable(api, stack)
     if args.restore_secrets is False:
         check_keeps_secrets(api, stack, body)
+    require_newer_manager(api, _list_newer_flags(args))
     try:
         response = api.post(api_path("stacks", stack, verb), StackDeployResponse, body=body)
     except SkepError as error:
@@ -224,6 +231,11 @@ def _start(api: ApiClient, args: argparse.Namespace, stack: str, verb: str, body
         print_lines(lines)
     goal = DeployState.ROLLED_BACK if response.IsAborted else DeployState.DEPLOYED
     return watch_deploy(api, args, stack, response.Revision, goal)
+
+
+def _list_newer_flags(args: argparse.Namespace) -> list[str]:
+    """Return the given flags that a manager of release 0.3.0 would ignore."""
+    return [f"--{name.replace('_', '-')}" for name in _NEWER_FLAGS if getattr(args, name, None)]
 
 
 def _check_reachable(api: ApiClient, stack: str) -> None:

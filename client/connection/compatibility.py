@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -44,3 +45,19 @@ def is_withheld(api: ApiClient, change: BehaviorChange) -> bool:
     except SkepError:  # the command's own request reports the error, or waits for the server
         level = NEWEST_LEVEL
     return change.is_withheld_at(level)
+
+
+def require_newer_manager(api: ApiClient, flags: Sequence[str]) -> None:
+    """Fail if the manager would ignore flags of release 0.4.0. Errors: SkepError.
+
+    A manager of that release refuses their request itself while another manager is older.
+    """
+    try:
+        if flags:
+            api.get(CLUSTER_PATH, Compatibility)
+    except ErrorResponse as error:
+        if error.http_status != 404:
+            raise
+        raise SkepError(
+            f"the managers need release 0.4.0 for {' and '.join(flags)}: upgrade them first"
+        ) from error

@@ -32,6 +32,7 @@ class WriteRequest(Struct, frozen=True):
 
     lacks_data: it is a rotation that leaves the value to the secret's source.
     keeps_secrets: it is a service's rollback that asks to leave the secrets alone.
+    stack_fields: the fields that it sets, if it is a stack's deploy, plan or rollback.
     """
 
     path: str
@@ -39,6 +40,7 @@ class WriteRequest(Struct, frozen=True):
     stored: Spec | None = None
     lacks_data: bool = False
     keeps_secrets: bool = False
+    stack_fields: frozenset[str] = frozenset()
 
 
 class Feature(Struct, frozen=True, kw_only=True):
@@ -49,6 +51,7 @@ class Feature(Struct, frozen=True, kw_only=True):
     driver:   the secret driver that also enables the feature; `*` for any.
     is_used:  if set, decides whether a service spec uses the feature, instead of the label.
     is_used_by_secret:  the same for a secret's spec.
+    stack_fields:  the fields of a stack's request that enable the feature.
     """
 
     name: str
@@ -59,6 +62,7 @@ class Feature(Struct, frozen=True, kw_only=True):
     driver: str = ""
     is_used: Callable[[ServiceSpec], bool] | None = None
     is_used_by_secret: Callable[[SecretSpec], bool] | None = None
+    stack_fields: tuple[str, ...] = ()
 
     def has_route(self, path: str) -> bool:
         """Return whether a path belongs to the feature."""
@@ -85,6 +89,9 @@ COMPATIBILITY_LEVELS: Final = Feature(
     name="compatibility levels", schema=4, routes=("/cluster/compatibility",)
 )
 STACK_DEFAULTS: Final = Feature(name="the stack defaults of 0.4.0", schema=4)
+REVISION_NOTES: Final = Feature(
+    name="messages and commits of revisions", schema=4, stack_fields=("Message", "Commit")
+)
 _ROTATION_BY_SOURCE: Final = Feature(name="rotations without a file", schema=3)
 _KEPT_SECRETS: Final = Feature(name="rollbacks of services that keep secrets", schema=4)
 
@@ -206,6 +213,7 @@ FEATURES: Final = (
     STACK_DEFAULTS,
     _KEPT_SECRETS,
     Feature(name="plans of rollbacks", schema=4, routes=("/stacks/*/rollback/plan",)),
+    REVISION_NOTES,
 )
 
 
@@ -239,6 +247,8 @@ def _uses_feature(request: WriteRequest, feature: Feature) -> bool:
         return True
     if feature is _KEPT_SECRETS:
         return request.keeps_secrets
+    if not request.stack_fields.isdisjoint(feature.stack_fields):
+        return True
     spec, stored = request.spec, request.stored
     if spec is None or not _is_in_spec(feature, spec):
         return False

@@ -28,6 +28,8 @@ _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
 }
 _SWARM_DECODER: Final = build_json_decoder(SwarmSpec)
 _VERSION_DECODER: Final = build_json_decoder(ContentVersion)
+_FIELDS_DECODER: Final = build_json_decoder(dict[str, Any])
+_STACK_PATH: Final = re.compile(r"/stacks/[^/]+/(?:deploy|plan|rollback)")
 _ROTATE_PATH: Final = re.compile(r"/secrets/.+/rotate")
 _PATH_WITH_SPEC: Final = re.compile(rf"/({'|'.join(_DECODERS)})/(?:create|(.+)/update)")
 
@@ -77,6 +79,9 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
         return WriteRequest(path, lacks_data=_VERSION_DECODER(body).Data is None)
     if "/revisions/" in path and (restores := request.query_params.get("restoreSecrets")):
         return WriteRequest(path, keeps_secrets=restores.lower() not in ("1", "t", "true"))
+    if _STACK_PATH.fullmatch(path) and body:
+        fields = _FIELDS_DECODER(body) or {}
+        return WriteRequest(path, stack_fields=frozenset(filter(fields.get, fields)))
     match = _PATH_WITH_SPEC.fullmatch(path)
     # The spec in a rollback request is ignored.
     is_rollback = request.query_params.getlist("rollback") == ["previous"]

@@ -46,6 +46,7 @@ from manager.stacks.core.admission import check_deadline, check_stack_spec
 from manager.stacks.core.history import find_latest, find_matching, list_revisions
 from manager.stacks.core.machine import fail
 from manager.stacks.core.members import take_snapshot
+from manager.stacks.core.notes import check_notes, record_notes
 from manager.stacks.core.rollbacks import (
     ROLLBACK_SUMMARY,
     iter_removals,
@@ -102,6 +103,7 @@ async def _prepare_request(env: ClusterEnv, request: StackDeployRequest) -> Stac
     """Check a request, and get the values of the secrets that have a source and need one."""
     stack = request.Spec
     check_stack_spec(stack)
+    check_notes(request.Message, request.Commit, request.CheckoutCommit)
     check_deadline(request.Deadline)
     if env.rights is not UNRESTRICTED:
         from manager.access.admission import trials  # noqa: PLC0415 - off in most clusters
@@ -183,6 +185,7 @@ async def deploy_stack(
         if request.RestoreSecrets is False:
             keep_deployed_secrets(tx, stack)
         response = replace(response, Hazards=plan.Hazards, Defaults=changeset.defaults)
+        response = record_notes(tx, stack, response, request)
         return replace(response, Changes=plan.Changes) if plan_id == plan.ID else response
 
     return await env.store.update(change)
@@ -214,6 +217,7 @@ async def roll_back_stack(
     Errors:  NotFound, StackRefused, InvalidArgument, DeployInProgress.
     """
     check_deadline(request.Deadline)
+    check_notes(request.Message)
     snapshot, plan = await env.store.dry_run(
         lambda tx: _try_rollback(tx, stack, request, StackImages({}))
     )
@@ -242,7 +246,7 @@ async def roll_back_stack(
         changes = reword_contents(response.Changes, changeset.defaults)
         return replace(response, Changes=changes, Hazards=plan.Hazards, Defaults=changeset.defaults)
 
-    return await env.store.update(change)
+    return await env.store.update(lambda tx: record_notes(tx, stack, change(tx), request))
 
 
 def _try_deploy(

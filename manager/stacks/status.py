@@ -141,4 +141,11 @@ def to_history_entry(revision: StackRevision) -> StackHistoryEntry:
         CreatedAt=to_api_time(revision.meta.created_ns),
         EndedAt=to_api_time(revision.progress_ns) if revision.state.is_final else None,
         Errors=revision.errors,
+        Message=revision.message,
+        Commit=revision.commit,
+        Images={
+            name: container.Image
+            for name, saved in revision.snapshot.services.items()
+            if (container := saved.spec.TaskTemplate.ContainerSpec)
+        },
     )

@@ -64,6 +64,8 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     number: int = 0
     author: str = ""
     summary: str = ""
+    message: str = ""
+    commit: str = ""
     state: DeployState = DeployState.DEPLOYING
     reason: str = ""
     errors: list[str] = field(default_factory=list)

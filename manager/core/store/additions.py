@@ -51,6 +51,8 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Node: {"gateway_networks": 3, "drain": 3},
     StackRevision: {
         "failed_tasks": 4,
+        "message": 4,
+        "commit": 4,
         "defaults": 4,
     },
     Volume: {"publications": 3, "open_call": 3, "error": 3},

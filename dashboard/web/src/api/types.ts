@@ -765,6 +765,9 @@ export interface StackHistoryEntry {
   CreatedAt: string;
   EndedAt: string | null;
   Errors: Array<string>;
+  Message: string;
+  Commit: string;
+  Images: Record<string, string>;
 }
 
 export interface StackLogLine {

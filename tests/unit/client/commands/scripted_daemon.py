@@ -22,7 +22,7 @@ def run_scripted(responses: Sequence[ScriptedResponse], *words: str, level: str 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            if self.path == "/cluster/compatibility":
+            if self.path == "/cluster/compatibility" and level:
                 answer: ScriptedResponse = 200, {"Level": level}
             else:
                 answer = remaining.pop(0) if remaining else responses[-1]
