@@ -88,6 +88,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("gateway", "", "show HTTP routes and their certificates"),
         Entry("gateway status", "client.commands.gateway:STATUS", "show routes, certificates and problems"),
 
+        Entry("run", "client.commands.run:RUN", "run a command in a one-off task of a service, or start a job now"),
         Entry("port-forward", "client.commands.port_forward:PORT_FORWARD", "forward local ports to a task on any node"),
 
         Entry("doctor", "client.commands.doctor:DOCTOR", "diagnose a node"),

@@ -21,5 +21,9 @@ class ExitCode(IntEnum):
     """A drain has ended, but only because its deadline stopped tasks."""
     CHANGES = 7
     """A plan with --detailed-exitcode has found changes."""
+    RUN_FAILED = 125
+    """`skep run` has failed itself. It passes on the code of its command, like `docker run`."""
+    COMMAND_NOT_EXECUTABLE = 126
+    COMMAND_NOT_FOUND = 127
     INTERRUPTED = 130
     BROKEN_PIPE = 141

@@ -84,6 +84,7 @@ with lazy_imports():
         overview,
         providers,
         rollouts,
+        runs,
         secret_versions,
         secrets_and_configs,
         stacks,
@@ -112,6 +113,7 @@ LAZY_ROUTES: LazyRoutes = {
     overview: ("/cluster/overview",),
     providers: ("/cluster/access/login/*",),
     rollouts: ("/cluster/rollouts", "/services/*/rollout*"),
+    runs: ("/services/*/one-off", "/services/*/job-run", "/tasks/*/start", "/tasks/*/re*"),
     secret_versions: ("/secrets/*/*", "/configs/*/*", "/cluster/*/usage"),
     secrets_and_configs: ("/secrets*", "/configs*"),
     stacks: ("/stacks*",),
@@ -280,6 +282,7 @@ def _wire(
         stats=leader.create_getter(lambda term: term.stats),
         access_feed=leader.create_getter(lambda term: term.access_feed),
         vault=leader.create_getter(lambda term: term.vault),
+        renew_one_off=leader.create_getter(lambda term: term.one_offs.renew),
         scaling_evaluations=leader.create_getter(lambda term: term.autoscaling.evaluations),
     )
     manager_env = ManagerEnv(

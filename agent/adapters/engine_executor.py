@@ -126,6 +126,8 @@ class EngineExecutor:
             task_ports.check_ingress_ports(container.ports, reservations, published)
         file_mounts = {file.target: HiddenFile(file.source, file.link) for file in files}
         request = await _with_host_addresses(container.request)
+        if container.prefers_init and request.HostConfig and self._may_add_init(container):
+            request = replace(request, HostConfig=replace(request.HostConfig, Init=True))
         async with self._start_queues.choose(request.HostConfig or HostConfig()):
             response = await create(
                 self._env,
@@ -140,6 +142,18 @@ class EngineExecutor:
         for warning in response.Warnings:
             log.warning("task.container_warning", container=container.name, warning=warning)
         return response.Id
+
+    def _may_add_init(self, container: TaskContainer) -> bool:
+        """Return whether the node has an init program, and the container does not bring its own."""
+        admission = self._get_admission(container.owner, container.confinement)
+        env, request = self._env, container.request
+        images = (
+            env.images if admission is UNRESTRICTED else admission.select_images(container.owner)
+        )
+        entrypoint = request.Entrypoint or images.store.resolve(request.Image).config.Entrypoint
+        if entrypoint and entrypoint[0].endswith(("init", "tini")):  # s6 must be process 1
+            return False
+        return bool(env.settings.current.init_path or env.files.find_init_binary())
 
     async def start(self, container_id: str) -> None:
         """Start the container."""

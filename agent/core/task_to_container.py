@@ -25,6 +25,7 @@ from api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, 
 from api.types.gateway import PORT_LABEL
 from api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkingConfig
 from api.types.resources import GenericResource, ResourceRequirements
+from api.types.runs import ONE_OFF_LABEL
 from api.types.stacks import NAMESPACE_LABEL
 from api.types.tasks import READY_PORT_LABEL
 
@@ -45,13 +46,17 @@ class TemplateNodeInfo(Struct, frozen=True):
 
 
 class TaskContainer(Struct, frozen=True):
-    """The name, request and owning stack of a container."""
+    """The name, request and owning stack of a container.
+
+    prefers_init: it gets an init process if that is possible, and the spec leaves the choice.
+    """
 
     name: str
     request: ContainerCreateRequest
     owner: str = ""
     confinement: Confinement = Confinement.NONE
     ports: tuple[PortConfig, ...] = ()
+    prefers_init: bool = False
 
 
 def build_task_container(
@@ -90,7 +95,18 @@ def build_task_container(
         NetworkingConfig=_build_networking_config(task, networks),
     )
     owner = task.Owner or task.ServiceLabels.get(NAMESPACE_LABEL, "")  # older managers send none
-    return TaskContainer(task_name(task), request, owner, task.Confinement, ports=tuple(task.Ports))
+    container = TaskContainer(task_name(task), request, owner, task.Confinement, tuple(task.Ports))
+    console_size = task.ServiceLabels.get(ONE_OFF_LABEL)
+    return container if console_size is None else _as_one_off(container, host_config, console_size)
+
+
+def _as_one_off(container: TaskContainer, host_config: HostConfig, size: str) -> TaskContainer:
+    """Return a container whose input ends with its client's, and whose command gets Ctrl-C."""
+    if match := re.fullmatch("([0-9]{1,5}),([0-9]{1,5})", size):
+        host_config = replace(host_config, ConsoleSize=[int(match[1]), int(match[2])])
+    request = replace(container.request, StdinOnce=True, HostConfig=host_config)
+    # The kernel does not deliver a signal to process 1 unless it has a handler.
+    return replace(container, request=request, prefers_init=host_config.Init is UNSET)
 
 
 def expand_container_spec(task: AssignedTask, node: TemplateNodeInfo) -> ContainerSpec:

@@ -293,6 +293,9 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "RolloutStatus": classify("StateID Service Strategy State Since", Message=MESSAGE, NotificationError=MESSAGE),
         "RolloutSeries": classify("Unit"),
     },
+    "api.types.runs": {
+        "RunTask": classify("ID Name Node ContainerID", Err=MESSAGE),
+    },
     "api.types.secrets": {
         "SecretSpec": classify(Data=ADMIN),
         "FileTarget": classify("Name UID GID"),

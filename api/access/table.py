@@ -122,6 +122,13 @@ SKEP_OPERATIONS: Final = (
     Operation("ClaimMove", "POST /cluster/claims/{name}/move", "update", "claim", LEADER, reach=TARGET),
     Operation("ClaimRelease", "DELETE /cluster/claims/{name}", "delete", "claim", LEADER, reach=TARGET),
 
+    Operation("OneOffCreate", "POST /services/{id}/one-off", "exec", "container", LEADER, reach=TARGET),
+    Operation("OneOffStart", "POST /tasks/{id}/start", "exec", "container", LEADER, reach=TARGET),
+    Operation("OneOffRenew", "POST /tasks/{id}/renew", "exec", "container", LEADER, reach=TARGET),
+    Operation("OneOffRemove", "POST /tasks/{id}/remove", "exec", "container", LEADER, reach=TARGET),
+    Operation("JobRunStart", "POST /services/{id}/job-run", "control", "service", LEADER, reach=TARGET),
+    Operation("JobRunInspect", "GET /services/{id}/job-run", "inspect", "service", MANAGER, reach=TARGET),
+
     Operation("AutoscalerList", "GET /cluster/autoscalers", "list", "service", LEADER, reach=FILTERED),
     Operation("AutoscalerInspect", "GET /services/{id}/autoscaler", "inspect", "service", LEADER, reach=TARGET),
 

@@ -46,4 +46,5 @@ class ClusterEnv:
     access_feed: Callable[[], NodeConfirmations | None] = lambda: None
     stats: Callable[[], StatsStore | None] = lambda: None
     vault: Callable[[], FieldSource | None] = lambda: None
+    renew_one_off: Callable[[], Callable[[str], None] | None] = lambda: None
     scaling_evaluations: Callable[[], Mapping[str, Evaluation] | None] = lambda: None

@@ -157,12 +157,13 @@ def compute_due_ns(schedule: CronSchedule, run: JobRun, now_ns: int) -> int:
 
 def find_next_run_ns(service: Service, now_ns: int) -> int:
     """Return the time of a job's next scheduled run; 0 without a valid schedule."""
-    if service.job is None or (schedule := _find_schedule(service)) is None:
+    if service.job is None or (schedule := find_schedule(service)) is None:
         return 0
     return compute_due_ns(schedule, service.job, now_ns)
 
 
-def _find_schedule(service: Service) -> CronSchedule | None:
+def find_schedule(service: Service) -> CronSchedule | None:
+    """Return a job's schedule; None without a valid one."""
     try:
         return parse_schedule(service.spec)
     except InvalidSpec:  # an older release stored it; the job's update status has the reason
@@ -185,7 +186,7 @@ def run_if_forced(
     The run does not count as a scheduled one, so the next of those keeps its time.
     """
     run = new.job
-    if run is None or (schedule := _find_schedule(new)) is None:
+    if run is None or (schedule := find_schedule(new)) is None:
         return new, []
     if new.spec.TaskTemplate.ForceUpdate <= old.spec.TaskTemplate.ForceUpdate:
         is_changed = (old.spec.TaskTemplate, old.spec.Mode) != (

@@ -214,6 +214,11 @@ FEATURES: Final = (
     _KEPT_SECRETS,
     Feature(name="plans of rollbacks", schema=4, routes=("/stacks/*/rollback/plan",)),
     REVISION_NOTES,
+    Feature(
+        name="one-off tasks and runs of jobs",
+        schema=4,
+        routes=("/services/*/one-off", "/services/*/job-run", "/tasks/*/*"),
+    ),
 )
 
 

@@ -37,6 +37,7 @@ from manager.ports.issuer import Issuer
 from manager.ports.manager_status import StatusSource
 from manager.ports.members import RaftMembers
 from manager.ports.metrics_provider import MetricsProvider
+from manager.runs.loop import OneOffLoop
 from manager.secrets.drivers.core.admission import is_plugin_secret
 from manager.secrets.vault.core.groups import is_current_synced
 from manager.secrets.vault.reader import VaultReader
@@ -95,6 +96,7 @@ class LeaderServices:
     network_keys: NetworkKeyLoop
     monitor: RolloutMonitor
     autoscaling: AutoscaleLoop
+    one_offs: OneOffLoop
     stats: StatsStore
     vault: VaultReader
     loops: Mapping[str, Loop]
@@ -140,6 +142,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         store, clock, store.now_ns, env.connect_acme, overlays.wait_confirmed
     )
     vault = VaultReader(store, clock)
+    one_offs = OneOffLoop(store, clock)
     return LeaderServices(
         sessions=sessions,
         dispatch=dispatch,
@@ -150,6 +153,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         network_keys=network_keys,
         monitor=monitor,
         autoscaling=autoscaling,
+        one_offs=one_offs,
         stats=sessions.stats,
         vault=vault,
         loops={
@@ -171,6 +175,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "signing keys": SigningKeyLoop(store, clock, partial(check_key, store)).run,
             "verifier": partial(run_verifier_standby, store, env.keep_verifier_ready),
             "autoscale": autoscaling.run,
+            "one-off tasks": one_offs.run,
             "certificates": certificates.run,
             **create_service_loops(
                 store, clock, store.now_ns, env.metrics_provider, monitor, env.open_stream

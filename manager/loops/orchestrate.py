@@ -129,7 +129,7 @@ class OrchestrateLoop:
         """Enqueue the services that a change may affect."""
         match event.object:
             case Task() as task:
-                if task.service_id:
+                if task.service_id and task.one_off is None:
                     self._on_task_event(event, task)
             case Service() as service:
                 self._dependents.track(service)

@@ -16,6 +16,7 @@ from manager.leader.service_loops import create_service_loops
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
 from manager.loops.overlays import OverlayLoop
+from manager.runs.loop import OneOffLoop
 from manager.secrets.vault.loop import SyncLoop
 from manager.store.replicated_store import ReplicatedStore
 from process.lazy_imports import load_all
@@ -74,6 +75,9 @@ class Leader(SmallCluster):
         autoscaling = AutoscaleLoop(store, clock, self.sessions.stats, self.reports, self.metrics)
         self.env = replace(self.env, scaling_evaluations=lambda: autoscaling.evaluations)
         self._spawn(autoscaling.run())
+        one_offs = OneOffLoop(store, clock)
+        self.env = replace(self.env, renew_one_off=lambda: one_offs.renew)
+        self._spawn(one_offs.run())
         self.env = replace(self.env, vault=lambda: self.vault)
         self._spawn(SyncLoop(store, clock, self.vault).run())
         for loop in (self.sessions.run, self.dispatch.run, self.overlays.run, *loops.values()):

@@ -20,6 +20,7 @@ from api.types.containers import ContainerCreateRequest
 from api.types.exec import ExecCreateRequest
 from api.types.networks import NetworkConnectRequest, NetworkDisconnectRequest
 from api.types.nodes import NodeSpec
+from api.types.runs import OneOffRequest
 from api.types.services import ServiceSpec
 from api.types.stacks import NAMESPACE_LABEL, StackDeployRequest, StackRollbackRequest
 
@@ -160,6 +161,8 @@ def _describe_body(body: object) -> Details:
             images = dict.fromkeys(filter(None, map(_get_image, body.Spec.Services)))
             details = {"images": list(images), "prune": body.Prune}
             details["restore_secrets"] = bool(body.RestoreSecrets)
+        case OneOffRequest():
+            details = {"command": [*body.Entrypoint, *body.Cmd], "as": body.User, "slot": body.Slot}
         case StackRollbackRequest():
             details = {"to": body.Revision, "restore_secrets": bool(body.RestoreSecrets)}
         case NodeSpec():

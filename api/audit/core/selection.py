@@ -13,7 +13,10 @@ _GRPC: Final = Server.BUILDKIT | Server.BUILD_CLIENT
 _ALWAYS: Final = frozenset({"ControlSolve", "ControlPrune", "ControlUpdateBuildHistory"})
 """The gRPC calls that stand for a build, a prune, and a change of the history."""
 _AUXILIARY: Final = frozenset(
-    {"ContainerExec", "ExecResize", "ContainerResize", "ContainerArchiveInfo", "Session"}
+    {
+        *("ContainerExec", "ExecResize", "ContainerResize", "ContainerArchiveInfo", "Session"),
+        "OneOffRenew",
+    }
 )
 """These only prepare or accompany a request that is recorded."""
 

@@ -12,6 +12,7 @@
     core/placeholders.py   ... the values that a template can yield
     core/registry_auth.py  ... their stored credentials
     core/hidden_values.py  ... the values that an operator sends back as `(hidden)`
+    core/one_offs.py       the rule for one-off tasks
     core/contents.py       the rule for secrets and configs
     core/networks.py       the rule for networks
     core/limits.py         a scope's host names, ports and Vault paths

@@ -14,6 +14,7 @@ from api.errors import PermissionDenied
 from api.types.access import AccessPolicy, Grant
 from manager.access.admission.core.contents import admit_content
 from manager.access.admission.core.networks import admit_cluster, admit_network
+from manager.access.admission.core.one_offs import admit_one_off
 from manager.access.admission.core.quota import check_quotas
 from manager.access.admission.core.review import Review
 from manager.access.admission.core.services import admit_service
@@ -109,7 +110,9 @@ def _admit_part_of_service(
     """Accept a revision, rollout or task only as a consequence of a change that has been judged."""
     part = new or old
     assert part is not None
-    if (part.id if isinstance(part, Rollout) else part.service_id) not in review.service_ids:
+    if isinstance(part, Task) and part.one_off is not None:
+        admit_one_off(review, part, is_new=old is None)
+    elif (part.id if isinstance(part, Rollout) else part.service_id) not in review.service_ids:
         raise AdminRequired(review.rights.user, f"a direct change of {part.id}")
 
 

@@ -128,7 +128,8 @@ class ScopedView(View):
             return {id_ for id_ in self._list_ids(SERVICES, stacks) if source.get(id_) is not None}
         if table.kind in _SERVICE_PART_KINDS:
             service_ids = self._list_ids(SERVICES, stacks)
-            return {id_ for key in service_ids for id_ in source.ids("service", key)}
+            indexes = ("service", "one_off") if table is TASKS else ("service",)
+            return {id_ for key in service_ids for i in indexes for id_ in source.ids(i, key)}
         index = "owner" if "owner" in table.indexes else "stack"
         ids = {id_ for stack in stacks for id_ in source.ids(index, stack)}
         return ids | self._get_shared_ids(table, stacks)

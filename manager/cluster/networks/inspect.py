@@ -57,7 +57,8 @@ def _describe(view: View, network: StoredNetwork, *, is_verbose: bool) -> Networ
         return response
     by_service: dict[str, list[Task]] = {}
     for task in tasks:
-        by_service.setdefault(task.service_id, []).append(task)
+        if task.one_off is None:
+            by_service.setdefault(task.service_id, []).append(task)
     services = {
         service.spec.Name if service is not None else "": _build_service_info(
             view, service, service_tasks, network.id

@@ -145,7 +145,7 @@ class Allocation:
                 network_id=network_id, addresses=self.addresses.allocate(task.id, network_id)
             )
             for network_id in ingress_ids
-            if network_id
+            if network_id and task.one_off is None
         ]
         configs = get_task_attachments(task, service)
         return [*attachments, *(self._allocate_attachment(task, config) for config in configs)]

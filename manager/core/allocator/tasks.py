@@ -52,6 +52,8 @@ def _build_task_endpoint(task: Task, service: Service) -> Endpoint:
     its host-mode ports.
     """
     spec, endpoint = task.endpoint.Spec, service.endpoint
+    if task.one_off is not None:
+        return task.endpoint
     if spec == endpoint.Spec:
         return endpoint
     ingress_ports = [port for port in endpoint.Ports if port.PublishMode != PublishMode.HOST]

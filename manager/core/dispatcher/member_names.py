@@ -56,7 +56,7 @@ def has_hostname(task: Task) -> bool:
     """
     spec = task.spec.ContainerSpec
     is_current = task.desired_state in {TaskState.RUNNING, TaskState.COMPLETE}
-    return is_current and spec is not None and bool(spec.Hostname)
+    return is_current and task.one_off is None and spec is not None and bool(spec.Hostname)
 
 
 def has_slot_names(task: Task) -> bool:

@@ -20,7 +20,8 @@ class LogSelector(Struct, frozen=True):
     def matches(self, task: Task) -> bool:
         """Return whether a task is selected and has been assigned to a node."""
         is_selected = task.service_id in self.service_ids or task.id in self.task_ids
-        return is_selected and bool(task.node_id) and task.status.State >= TaskState.ASSIGNED
+        has_log = bool(task.node_id) and task.one_off is None
+        return is_selected and has_log and task.status.State >= TaskState.ASSIGNED
 
     def tasks(self, view: View) -> Iterable[Task]:
         """Yield the selected tasks, including tasks that have ended but are still stored."""

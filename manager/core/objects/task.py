@@ -54,6 +54,12 @@ class CrashCount(Struct, frozen=True, kw_only=True, gc=False):
     error: str
 
 
+class OneOff(Struct, frozen=True, kw_only=True, gc=False):
+    """Marks a task of `skep run`. `stop_reason` is set if the managers have stopped it."""
+
+    stop_reason: str = ""
+
+
 _NO_PORTS = PortStatus()
 
 
@@ -84,6 +90,7 @@ class Task(StoredObject, frozen=True, kw_only=True):
 
     `drained_node_id` is set if the task replaces a task on that node because of its drain.
     `ending_task_id` is set if it replaces that task because a leased secret expires.
+    `one_off` is set if it is no replica of its service, but runs a command: see `manager.runs`.
     """
 
     spec: TaskSpec = field(default_factory=TaskSpec)
@@ -111,6 +118,7 @@ class Task(StoredObject, frozen=True, kw_only=True):
     reload: TaskReload | None = None
     ending_task_id: str = ""
     crashes: CrashCount | None = None
+    one_off: OneOff | None = None
 
     @property
     def name(self) -> str:

@@ -83,7 +83,7 @@ def build_requirements(task: Task, scope_constraints: tuple[Constraint, ...] = (
     mounts = spec.ContainerSpec.Mounts if spec.ContainerSpec is not None else []
     host_mode_subnets = list_host_mode_subnets(task.service_labels, task.endpoint.Spec.Ports)
     return Requirements(
-        service_id=task.service_id,
+        service_id=task.service_id if task.one_off is None else "",  # it counts as no replica
         spec_version=task.spec_version,
         reservation=get_reservation(spec),
         ports=host_ports(task.endpoint.Ports),

@@ -57,7 +57,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     },
     Volume: {"publications": 3, "open_call": 3, "error": 3},
     TaskStatus: {"Reload": 3},
-    Task: {"drained_node_id": 3, "reload": 3, "ending_task_id": 3, "crashes": 4},
+    Task: {"drained_node_id": 3, "reload": 3, "ending_task_id": 3, "crashes": 4, "one_off": 4},
 }
 """The added fields and their schemas, by Struct (stored objects and Structs inside them)."""
 

@@ -263,8 +263,17 @@ def request_key(csr: bytes) -> str:
     return str(crc32(csr))
 
 
+def _service_of_replica(task: Task) -> tuple[str, ...]:
+    return (task.service_id,) if task.service_id and task.one_off is None else ()
+
+
+def _service_of_one_off(task: Task) -> tuple[str, ...]:
+    return () if task.one_off is None else (task.service_id,)
+
+
 def _slot(task: Task) -> tuple[str, ...]:
-    return (slot_key(task.service_id, task.slot),) if task.service_id and task.slot else ()
+    has_slot = task.service_id and task.slot and task.one_off is None
+    return (slot_key(task.service_id, task.slot),) if has_slot else ()
 
 
 def slot_key(service_id: str, slot: int) -> str:
@@ -308,9 +317,10 @@ TASKS: Table[Task] = Table(
     "task",
     Task,
     {
-        "service": _attribute_index("service_id"),
+        "service": TableIndex(_service_of_replica, ("service_id", "one_off")),
+        "one_off": TableIndex(_service_of_one_off, ("service_id", "one_off")),
         "node": _attribute_index("node_id"),
-        "slot": TableIndex(_slot, ("service_id", "slot")),
+        "slot": TableIndex(_slot, ("service_id", "slot", "one_off")),
         "container": TableIndex(_container, ("status.ContainerStatus",)),
         "network": TableIndex(_networks_of_task, ("networks",)),
         "content": TableIndex(_contents_of_task, ("spec", "reload")),

@@ -58,7 +58,11 @@ def advance_drain(
         return drain
     remaining = list_remaining_tasks(node, tasks)
     if drain.state is DrainState.MOVING:
-        awaited = [task for task in remaining if task.slot or task.job_iteration is not None]
+        awaited = [
+            task
+            for task in remaining
+            if task.slot or task.one_off or task.job_iteration is not None
+        ]
         if awaited and now_ns < drain.deadline_ns:
             return drain
         forced = sorted(task.name for task in awaited if task.desired_state <= TaskState.COMPLETE)

@@ -77,15 +77,15 @@ def _to_drain_task(task: Task, reason: str) -> DrainTask:
 def _explain_stay(view: View, node: Node, task: Task) -> str:
     """Return why a task is still on a drained node."""
     service = view.services.get(task.service_id)
-    is_replicated = bool(task.slot) and task.job_iteration is None
+    is_replicated = bool(task.slot) and task.job_iteration is None and not task.one_off
     cause = ""
     if service and is_replicated:
         needs_label = is_withheld(view, DRAIN_ORDER)
         cause = explain_stop_first(service.spec, task.spec, needs_label=needs_label)
     if service is None or task.desired_state > TaskState.COMPLETE or not is_moving_tasks(node):
         return f"stopping first, because {cause}" if cause else "stopping"
-    if task.job_iteration is not None:
-        return "the job may finish until the deadline"
+    if task.job_iteration is not None or task.one_off:
+        return f"the {'one-off task' if task.one_off else 'job'} may finish until the deadline"
     if not task.slot:
         return "stops last, because its service is global"
     limit = service.spec.Labels.get(budget.LABEL)

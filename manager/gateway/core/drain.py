@@ -39,7 +39,7 @@ def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
     """
     task = view.tasks.get(task_id)
     service = None if task is None else view.services.get(task.service_id)
-    if task is None or service is None or task.desired_state <= TaskState.RUNNING:
+    if task is None or service is None or task.one_off or task.desired_state <= TaskState.RUNNING:
         return DrainPolicy()
     settings = http_settings(service.spec.Labels)
     has_default = not is_withheld(view, TRAEFIK_DELAY)

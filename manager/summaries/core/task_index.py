@@ -161,7 +161,7 @@ class TaskIndex:
                 del self._services[old.service_id]
         view = self._view
         task = view.tasks.get(task_id)
-        if task is None or (service := view.services.get(task.service_id)) is None:
+        if task is None or task.one_off or (service := view.services.get(task.service_id)) is None:
             return
         self._add(build_entry(task, service, view.nodes.get(task.node_id)))
 

@@ -268,6 +268,88 @@ def test_forwarded_connection_that_is_unread_reset_or_refused_stalls_no_other(
     )
 
 
+def start_run(host: Host, *args: str, **options: Any) -> Background:
+    return start(sys.executable, "-m", "client", "-H", host.url, "run", *args, **options)
+
+
+def run(host: Host, *args: str, stdin: bytes = b"") -> tuple[int, bytes, str]:
+    """Return the exit code, the output and the errors of `skep run`."""
+    with start_run(host, *args) as process:
+        output, errors = process.communicate(stdin, TIMEOUT_S)
+    return process.returncode, output, errors.decode()
+
+
+def wait_until_only_the_replica_is_left(worker: Host) -> None:
+    wait_until(
+        lambda: len(worker.docker("ps", "-aq", "-f", "name=web.").stdout.split()) == 1,
+        "the removal of the one-off tasks",
+        60,
+    )
+
+
+def test_run_pipes_all_data_and_ends_with_the_exit_code(swarm: Cluster, follower: Host) -> None:
+    data = os.urandom(5 << 20)
+    script = 'echo "$A $(id -u) $PWD" >&2; cat; exit 7'
+    flags = ("-e", "A={{.x}}", "-u", "12", "-w", "/bin")
+
+    code, output, errors = run(follower, *flags, "web", "sh", "-c", script, stdin=data)
+
+    assert (code, errors, output == data) == (7, "{{.x}} 12 /bin\n", True)
+    wait_until_only_the_replica_is_left(swarm[2])
+
+
+def test_run_tells_its_own_failures_from_those_of_the_command(follower: Host) -> None:
+    commands = [("nothing", "true"), ("web",), ("web", "/etc/hosts"), ("web", "no-such-program")]
+
+    assert [run(follower, *command)[0] for command in commands] == [125, 125, 126, 127]
+
+
+def test_run_has_a_terminal_with_its_size_and_ctrl_c(follower: Host) -> None:
+    script = """stty size; until [ "$(stty size)" = "41 90" ]; do usleep 20000; done
+        exec awk 'BEGIN { print "resized"; fflush(); getline }'"""
+    primary, secondary = pty.openpty()
+    termios.tcsetwinsize(primary, (30, 90))
+    settings = termios.tcgetattr(secondary)
+    with (
+        open(primary, "r+b", buffering=0) as screen,
+        open(secondary, "r+b", buffering=0) as terminal,
+        start_run(follower, "web", "sh", "-c", script, stdin=terminal, stdout=terminal) as process,
+    ):
+        read_until(screen, b"30 90")
+        termios.tcsetwinsize(primary, (41, 90))
+        process.send_signal(signal.SIGWINCH)
+        read_until(screen, b"resized")
+        screen.write(b"\x03")
+
+        assert (process.wait(TIMEOUT_S), termios.tcgetattr(terminal)) == (130, settings)
+
+
+def test_run_passes_an_interrupt_on_and_cleans_up_when_terminated(
+    swarm: Cluster, follower: Host
+) -> None:
+    script = "trap 'echo caught' INT; echo up; while :; do usleep 50000; done"
+    with start_run(follower, "web", "sh", "-c", script) as process:
+        read_until(process.stdout, b"up\n")
+        process.send_signal(signal.SIGINT)
+        read_until(process.stdout, b"caught\n")
+        process.terminate()
+
+        assert process.wait(TIMEOUT_S) == 143
+    wait_until_only_the_replica_is_left(swarm[2])
+
+
+def test_run_examples_of_the_manual(follower: Host) -> None:
+    note = shell.run(follower, example("tasks.md", "run"))
+    report = shell.run(follower, example("tasks.md", "run-job"))
+    follower.docker("service", "update", "-d", "--args", "sh -c 'echo no >&2; exit 3'", "report")
+
+    code, output, errors = run(follower, "report")
+
+    follower.docker("service", "rm", "notes", "report")
+    assert (note.splitlines()[-1], report.splitlines()[-1]) == ("hello", "done")
+    assert (code, output, errors.splitlines()[0]) == (3, b"", "no")
+
+
 def test_examples_of_the_manual(follower: Host) -> None:
     on_worker = {
         "--replicas 2": "--replicas 2 --constraint node.role==worker --stop-grace-period 0s"

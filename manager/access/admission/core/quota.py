@@ -78,9 +78,11 @@ def _is_plausible(memory_bytes: int) -> bool:
 
 
 def compute_scope_usage(state: View | Transaction, scope: AccessScope) -> QuotaUsage:
-    """Return the use of a scope's services."""
-    services = (service for stack in scope.stacks for service in state.services.by(owner=stack))
-    return _add(_measure(state, scope, s, state.rollouts.get(s.id)) for s in services)
+    """Return the use of a scope's services, and of their one-off tasks."""
+    services = [service for stack in scope.stacks for service in state.services.by(owner=stack)]
+    usages = [_measure(state, scope, s, state.rollouts.get(s.id)) for s in services]
+    one_offs = (task for service in services for task in state.tasks.by(one_off=service.id))
+    return _add([*usages, *(_measure_task(task.spec) for task in one_offs if _is_live(task))])
 
 
 def check_quotas(review: Review) -> None:

@@ -1,0 +1,16 @@
+"""`skep run`: one-off tasks of a service, and runs of a job on request.
+
+    core/one_off.py    derives a one-off task from its service
+    core/placement.py  chooses its slot and its node: where the service's data is
+    core/cleanup.py    decides when it is stopped and deleted; loop.py does it
+    core/job.py        starts a job's run, and tells its result
+    core/status.py     describes a task to the client
+    operations.py      creates, starts, renews and removes one-off tasks; runs jobs
+
+Invariants:
+- A one-off task has its service's id, and so its owner, identity, scope and credentials. It is in
+  the index `one_off` instead of `service` and `slot`, so nothing that counts replicas sees it.
+- Its desired state goes from READY, in which the client attaches, to COMPLETE. It is never RUNNING,
+  so the task is never a target of traffic.
+- Leases are only in the leader's memory. A new leader gives each task a whole lease.
+"""

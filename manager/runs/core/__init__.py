@@ -1,0 +1,1 @@
+"""The decisions about one-off tasks and requested runs of jobs."""

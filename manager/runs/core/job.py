@@ -1,0 +1,104 @@
+"""Start a run of a job on request, and tell its result."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from api.errors import Conflict, InvalidArgument
+from api.types.runs import JobRunState, JobRunStatus
+from api.types.tasks import TaskState
+from manager.core.cron_schedule import LABEL, OverlapPolicy, find_schedule
+from manager.core.objects.service import JobRun, Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.defaults import restart_policy
+from manager.core.orchestrator.draft import get_slot_key
+from manager.core.orchestrator.restart import is_finished
+from manager.core.store.query import View
+from manager.runs.core.status import describe_task
+
+_FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
+_OWN_ENDS = (TaskState.COMPLETE, *_FAILED_STATES)
+# A run without tasks counts as active for this long, since the orchestrator is about to add them.
+_FIRST_TASK_NS = 5 * 10**9
+
+
+def require_run(service: Service) -> JobRun:
+    """Return a job's current run. Errors: InvalidArgument for another kind of service."""
+    if service.job is None:
+        name = service.spec.Name
+        raise InvalidArgument(
+            f"service {name} is not a job, so it needs a command, as in `skep run {name} sh`"
+        )
+    return service.job
+
+
+def start_run(service: Service, tasks: Iterable[Task], now_ns: int) -> Service | None:
+    """Return a job with a new run; None if that must wait for the current one.
+
+    The spec does not change, and the next scheduled run keeps its time.
+    Errors:  InvalidArgument; Conflict if the job still runs.
+    """
+    run, schedule = require_run(service), find_schedule(service)
+    overlap = OverlapPolicy.SKIP if schedule is None else schedule.overlap
+    if overlap is not OverlapPolicy.REPLACE and _is_active(run, tasks, now_ns):
+        if overlap is OverlapPolicy.WAIT:
+            return None
+        advice = "" if schedule is None else f", or set the label {LABEL}.overlap=replace"
+        raise Conflict(f"the job {service.spec.Name} is still running: try again later{advice}")
+    considered_ns = 0 if schedule is None else run.considered_ns or run.started_ns
+    job = JobRun(iteration=run.iteration + 1, started_ns=now_ns, considered_ns=considered_ns)
+    return replace(service, job=job)
+
+
+def describe_run(view: View, service: Service, iteration: int | None, now_ns: int) -> JobRunStatus:
+    """Return a job's run, by default the current one. Errors: InvalidArgument."""
+    current = require_run(service).iteration
+    iteration = current if iteration is None else iteration
+    tasks = _list_run_tasks(view.tasks.by(service=service.id), iteration)
+    state = _judge(service, tasks, now_ns, is_current=iteration == current)
+    if iteration != current and state in (JobRunState.RUNNING, JobRunState.RETRYING):
+        state = JobRunState.REPLACED
+    described = [describe_task(view, task) for task in tasks]
+    return JobRunStatus(Iteration=iteration, State=state, Tasks=described)
+
+
+def _is_active(run: JobRun, tasks: Iterable[Task], now_ns: int) -> bool:
+    current = _list_run_tasks(tasks, run.iteration)
+    if not current:
+        return not run.is_waiting and now_ns - run.started_ns < _FIRST_TASK_NS
+    return any(
+        task.status.State <= TaskState.RUNNING and task.desired_state <= TaskState.COMPLETE
+        for task in current
+    )
+
+
+def _list_run_tasks(tasks: Iterable[Task], iteration: int) -> list[Task]:
+    run_tasks = (task for task in tasks if task.job_iteration == iteration)
+    return sorted(run_tasks, key=lambda task: (task.meta.created_ns, task.id))
+
+
+def _judge(service: Service, tasks: list[Task], now_ns: int, *, is_current: bool) -> JobRunState:
+    newest = [*{get_slot_key(task): task for task in tasks}.values()]
+    mode, total = service.spec.Mode.ReplicatedJob, 1
+    if mode is not None:
+        total = (
+            (mode.MaxConcurrent or 1) if mode.TotalCompletions is None else mode.TotalCompletions
+        )
+    elif is_current:  # a global job gives up on a node that is drained or lost
+        newest = [
+            task
+            for task in newest
+            if task.desired_state <= TaskState.COMPLETE or task.status.State in _OWN_ENDS
+        ]
+    if len(newest) >= total and all(is_finished(task, now_ns) for task in newest):
+        is_complete = all(task.status.State is TaskState.COMPLETE for task in newest)
+        return JobRunState.COMPLETE if is_complete else JobRunState.FAILED
+    is_endless = any(
+        task.status.State in _FAILED_STATES
+        and not is_finished(task, now_ns)
+        and not restart_policy(task.spec).max_attempts
+        for task in tasks
+    )
+    return JobRunState.RETRYING if is_endless else JobRunState.RUNNING

@@ -1,0 +1,136 @@
+"""Derive a one-off task from its service."""
+
+from __future__ import annotations
+
+from typing import Final
+from zlib import crc32
+
+from msgspec.structs import replace
+
+from api import secret_variables
+from api.errors import Conflict, InvalidArgument
+from api.types.container_spec import ContainerSpec
+from api.types.containers import HealthConfig
+from api.types.objects import Driver
+from api.types.runs import ONE_OFF_LABEL, OneOffRequest
+from api.types.tasks import (
+    RestartCondition,
+    RestartPolicy,
+    TaskSpec,
+    TaskState,
+    TaskStatus,
+)
+from manager.core.objects.node import Node
+from manager.core.objects.service import Service
+from manager.core.objects.task import OneOff, Task
+from manager.runs.core.placement import Position
+from process.times import to_api_time
+
+# These would route requests to the task, make it wait for a port, or bind its slot.
+_REPLICA_LABELS: Final = ("skep.http.", "skep.stateful", "traefik.")
+# The output may be a dump or a secret, which belongs to the client alone.
+_NO_LOG: Final = Driver(Name="none")
+_RELEASES_WITHOUT_END_OF_INPUT: Final = ("0.1.", "0.2.", "0.3.")
+
+
+def check_request(request: OneOffRequest) -> None:
+    """Reject a request that cannot run. Errors: InvalidArgument."""
+    if not request.Cmd and not any(request.Entrypoint):
+        # The service's own command would be a second server on the same data.
+        raise InvalidArgument("a one-off task needs a command")
+    if any(not entry.partition("=")[0] or "=" not in entry for entry in request.Env):
+        raise InvalidArgument("each variable must have the form NAME=VALUE")
+    if request.WorkingDir and not request.WorkingDir.startswith("/"):
+        raise InvalidArgument(f"the working directory {request.WorkingDir!r} is not absolute")
+    words = (*request.Cmd, *request.Entrypoint, *request.Env, request.User, request.WorkingDir)
+    if any("\0" in word for word in words):
+        raise InvalidArgument("the command or a variable contains a NUL character")
+    if max(request.ConsoleSize or (0,)) > 0xFFFF:
+        raise InvalidArgument("a terminal has at most 65535 rows and columns")
+
+
+def check_node(task: Task, node: Node) -> None:
+    """Reject a node on which a command would wait for the end of its input. Errors: Conflict."""
+    container, version = task.spec.ContainerSpec, node.description.Engine.EngineVersion
+    is_piped = container is not None and container.OpenStdin and not container.TTY
+    if is_piped and version.startswith(_RELEASES_WITHOUT_END_OF_INPUT):
+        raise Conflict(
+            f"node {node.display_name} runs Skep {version}, which cannot pipe input to a task: "
+            "upgrade it, or add `< /dev/null`"
+        )
+
+
+def build_one_off(
+    service: Service, request: OneOffRequest, position: Position, task_id: str, now_ns: int
+) -> Task:
+    """Return a new task, which its node prepares but does not start yet."""
+    return Task(
+        id=task_id,
+        spec=_build_spec(service, request),
+        # The scheduler shares requirements between the tasks of a version; no spec has this one.
+        spec_version=-1 - crc32(task_id.encode()),
+        service_id=service.id,
+        service_name=service.spec.Name,
+        service_labels=_build_labels(service, request) | position.labels,
+        slot=position.slot,
+        node_id=position.node_id,
+        desired_state=TaskState.READY,
+        status=TaskStatus(Timestamp=to_api_time(now_ns), State=TaskState.NEW, Message="created"),
+        log_driver=_NO_LOG,
+        one_off=OneOff(),
+    )
+
+
+def _build_spec(service: Service, request: OneOffRequest) -> TaskSpec:
+    template = service.spec.TaskTemplate
+    assert template.ContainerSpec is not None
+    placement, resources = template.Placement, template.Resources
+    if resources is not None and resources.Reservations is not None:
+        # A reservation would keep the task off a full node, or the service's next task off its own.
+        reservations = replace(resources.Reservations, NanoCPUs=0, MemoryBytes=0)
+        resources = replace(resources, Reservations=reservations)
+    return replace(
+        template,
+        ContainerSpec=_build_container(template.ContainerSpec, request),
+        Resources=resources,
+        RestartPolicy=RestartPolicy(Condition=RestartCondition.NONE.value),
+        Placement=placement and replace(placement, MaxReplicas=0),
+        Networks=[
+            replace(network, Aliases=[]) for network in template.Networks or service.spec.Networks
+        ],
+        LogDriver=_NO_LOG,
+    )
+
+
+def _build_container(container: ContainerSpec, request: OneOffRequest) -> ContainerSpec:
+    overrides = dict(entry.split("=", 1) for entry in request.Env)
+    kept = [entry for entry in container.Env if entry.partition("=")[0] not in overrides]
+    return replace(
+        container,
+        Command=request.Entrypoint or container.Command,
+        Args=request.Cmd,
+        Env=[*kept, *(_escape(f"{name}={value}") for name, value in overrides.items())],
+        User=request.User or container.User,
+        Dir=request.WorkingDir or container.Dir,
+        TTY=request.Tty,
+        OpenStdin=request.OpenStdin,
+        Healthcheck=HealthConfig(Test=["NONE"]),
+        # Proxies that read containers' labels must not find the task.
+        Labels={k: v for k, v in container.Labels.items() if not k.startswith(_REPLICA_LABELS)},
+    )
+
+
+def _escape(text: str) -> str:
+    """Return a template that expands to the text."""
+    return text.replace("{{", '{{"{{"}}')
+
+
+def _build_labels(service: Service, request: OneOffRequest) -> dict[str, str]:
+    overridden = {secret_variables.PREFIX + entry.partition("=")[0] for entry in request.Env}
+    labels = {
+        key: value
+        for key, value in service.spec.Labels.items()
+        if not key.startswith(_REPLICA_LABELS) and key not in overridden
+    }
+    labels[ONE_OFF_LABEL] = ",".join(map(str, request.ConsoleSize or ()))
+    return labels

@@ -1,0 +1,199 @@
+"""Choose the slot and the node of a one-off task, so that it sees the data of its service."""
+
+from __future__ import annotations
+
+from msgspec import Struct, field
+
+from api.errors import Conflict, InvalidArgument
+from api.types.claims import CLAIMED_VOLUMES_LABEL
+from api.types.containers import Mount
+from api.types.node_volumes import VolumeStorage
+from api.types.nodes import NodeAvailability
+from api.types.tasks import TaskState
+from manager.claims.core.labels import is_stateful
+from manager.core.objects.claim import claim_id
+from manager.core.objects.node import Node
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.global_ import meets_constraints
+from manager.core.orchestrator.replicated import get_replicas
+from manager.core.orchestrator.slots import is_global
+from manager.core.orchestrator.view import is_schedulable, is_up
+from manager.core.store.transaction import Transaction
+from manager.inventory.core.locations import locate_volume
+from manager.inventory.core.mounts import VolumeMount, list_service_mounts
+
+_STARTED_STATES = (TaskState.STARTING, TaskState.RUNNING, TaskState.COMPLETE, TaskState.FAILED)
+
+
+class Position(Struct, frozen=True):
+    """The slot as the API numbers it, the node ("" for any), and labels that guard the data."""
+
+    slot: int = 0
+    node_id: str = ""
+    labels: dict[str, str] = field(default_factory=dict)
+
+
+def choose_position(tx: Transaction, service: Service, suffix: str) -> Position:
+    """Return where a one-off task runs. `suffix` follows `SERVICE.`: a slot, a node, or "".
+
+    Errors:  InvalidArgument for a wrong or missing slot; Conflict if the data is out of reach.
+    """
+    tasks = tx.tasks.by(service=service.id)
+    is_slot = suffix.isascii() and suffix.isdecimal() and not is_global(service)
+    named_node = _find_node(tx, service, suffix) if suffix and not is_slot else None
+    slot_text = suffix if is_slot else ""
+    slot = None if is_global(service) else _choose_slot(tx, service, slot_text, tasks)
+    started = [task for task in tasks if _has_started(task) and slot in (None, task.api_slot)]
+    started.sort(key=lambda task: _rank(tx, task))
+    if slot is None:
+        slot = started[0].api_slot if started else int(service.spec.Mode.Replicated is not None)
+    position = _find_claimed(tx, service, slot)
+    if named_node is not None:
+        _check_has_data(tx, service, slot, named_node, position, started)
+        position = position or Position(slot, named_node.id)
+    position = position or _find_data(tx, service, slot, started)
+    if position is not None:
+        return _require_node(tx, service, position)
+    for task in started:
+        node = tx.nodes.get(task.node_id)
+        if node is not None and is_schedulable(node) and meets_constraints(service, node):
+            return Position(task.api_slot, node.id)
+    return Position(slot)
+
+
+def _find_claimed(tx: Transaction, service: Service, slot: int) -> Position | None:
+    claim = tx.claims.get(claim_id(service.spec.Name, slot))
+    if claim is None or not is_stateful(service.spec):
+        return None
+    return Position(slot, claim.node_id, {CLAIMED_VOLUMES_LABEL: ",".join(claim.volumes)})
+
+
+def _find_data(
+    tx: Transaction, service: Service, slot: int, started: list[Task]
+) -> Position | None:
+    """Return the node with the data that no claim binds; None if any node will do.
+
+    Errors:  Conflict if several nodes have a volume, and no task shows which one is in use.
+    """
+    volumes = _list_node_volumes(service, slot)
+    if started and _is_running(tx, started[0]) and (volumes or _has_host_data(service)):
+        return Position(slot, started[0].node_id)
+    for volume in volumes:
+        copies = locate_volume(tx, volume.name, started)
+        if len(copies) > 1 and not copies[0].used_ns and copies[0].is_local:
+            names = sorted(tx.nodes.require(copy.node_id).display_name for copy in copies)
+            raise Conflict(
+                f"the nodes {', '.join(names[:10])} each have a volume {volume.name}, and no task "
+                f"shows which one has the data: name the node, as in {service.spec.Name}.{names[0]}"
+            )
+        if copies and (copies[0].is_local or is_up(tx.nodes.get(copies[0].node_id))):
+            return Position(slot, copies[0].node_id)
+    if started and (_has_host_data(service) or (volumes and started[0].node_id not in tx.nodes)):
+        return Position(slot, started[0].node_id)
+    return None
+
+
+def _check_has_data(
+    tx: Transaction,
+    service: Service,
+    slot: int,
+    node: Node,
+    claimed: Position | None,
+    started: list[Task],
+) -> None:
+    """Reject a node on which the task would get an empty volume. Errors: Conflict."""
+    if claimed is not None and claimed.node_id != node.id:
+        raise Conflict(f"the data of service {service.spec.Name} is not on {node.display_name}")
+    for volume in _list_node_volumes(service, slot):
+        node_ids = {copy.node_id for copy in locate_volume(tx, volume.name, started)}
+        if node_ids and node.id not in node_ids:
+            raise Conflict(f"node {node.display_name} does not have the volume {volume.name}")
+
+
+def _choose_slot(tx: Transaction, service: Service, text: str, tasks: list[Task]) -> int | None:
+    """Return the slot whose volumes the task needs; None if any slot will do."""
+    name, job = service.spec.Name, service.spec.Mode.ReplicatedJob
+    slots = {task.api_slot for task in tasks if task.desired_state <= TaskState.COMPLETE}
+    if job is not None:
+        slots = set(range(min(job.TotalCompletions or job.MaxConcurrent or 1, 10_000)))
+    elif is_stateful(service.spec) and (text or not slots):
+        slots |= {claim.slot for claim in tx.claims.by(service=name)}
+    slots = slots or set(range(1, min(get_replicas(service.spec), 10_000) + 1))
+    if text:
+        if int(text[:10]) not in (slots or {1}):
+            raise InvalidArgument(
+                f"service {name} has no slot {text[:20]}: see `docker service ps {name}`"
+            )
+        return int(text[:10])
+    has_slot_data = is_stateful(service.spec) or any(
+        ".Task.Slot" in (mount.Source or "") for mount in _list_mounts(service)
+    )
+    if has_slot_data and len(slots) > 1:
+        raise InvalidArgument(
+            f"each slot of service {name} has its own volumes: name one, as in {name}.{min(slots)}"
+        )
+    return min(slots, default=None) if has_slot_data else None
+
+
+def _find_node(tx: Transaction, service: Service, ref: str) -> Node:
+    named = tx.nodes.by(name=ref)
+    node = tx.nodes.get(ref) or (named[0] if len(named) == 1 else None)
+    if node is None:
+        raise InvalidArgument(
+            f"{ref[:64]} is neither a slot of service {service.spec.Name} nor the name of one node"
+        )
+    return node
+
+
+def _list_mounts(service: Service) -> list[Mount]:
+    container = service.spec.TaskTemplate.ContainerSpec
+    return [] if container is None else container.Mounts
+
+
+def _list_node_volumes(service: Service, slot: int) -> list[VolumeMount]:
+    """Return the volumes that may differ between nodes, the writable ones first."""
+    mounts = list_service_mounts(service, slot)
+    on_nodes = (m for m in mounts if m.storage in (VolumeStorage.LOCAL, VolumeStorage.PLUGIN))
+    return sorted(on_nodes, key=lambda mount: not mount.is_writable)
+
+
+def _has_host_data(service: Service) -> bool:
+    """Return whether a service writes to a path of its host."""
+    return any(m.Type in ("bind", "") and not m.ReadOnly for m in _list_mounts(service))
+
+
+def _has_started(task: Task) -> bool:
+    """Return whether a task has run. One that waits for its predecessor has written nothing."""
+    was_started = task.running_ns or task.status.State in _STARTED_STATES
+    return task.status.ContainerStatus is not None and bool(was_started)
+
+
+def _is_running(tx: Transaction, task: Task) -> bool:
+    is_live = task.status.State <= TaskState.RUNNING and task.desired_state <= TaskState.COMPLETE
+    return is_live and is_up(tx.nodes.get(task.node_id))
+
+
+def _rank(tx: Transaction, task: Task) -> tuple[int, int, int]:
+    """Order tasks: the running ones by slot and from the oldest, then the rest from the newest."""
+    if _is_running(tx, task):
+        return 0, task.slot, task.meta.created_ns
+    return 1, 0, -task.meta.created_ns
+
+
+def _require_node(tx: Transaction, service: Service, position: Position) -> Position:
+    """Return a position if its node takes tasks. Errors: Conflict."""
+    node = tx.nodes.get(position.node_id)
+    if node is None:
+        name, problem = position.node_id, "has left the swarm"
+    elif not is_up(node):
+        name, problem = node.display_name, "is down"
+    elif node.spec.Availability != NodeAvailability.ACTIVE:
+        name = node.display_name
+        problem = (
+            f"has the availability {node.spec.Availability}: "
+            f"use `docker node update --availability active {name}`"
+        )
+    else:
+        return position
+    raise Conflict(f"the data of service {service.spec.Name} is on node {name}, which {problem}")

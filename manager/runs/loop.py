@@ -1,0 +1,87 @@
+"""Stop and delete the one-off tasks that have lost their client, their node or their service."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import structlog
+
+from api.types.runs import LEASE_S
+from manager.core.objects.task import Task
+from manager.core.store.apply import StoreEvent
+from manager.core.store.query import View
+from manager.core.store.tables import TASKS
+from manager.core.store.transaction import Transaction
+from manager.core.store.watch import WatchFilter
+from manager.loops.controller import NEVER, run_controller
+from manager.loops.isolation import isolate
+from manager.runs.core.cleanup import clean_up
+from manager.store.replicated_store import ReplicatedStore
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+# One-off tasks are few, so checking them all costs less than watching nodes and services.
+_INTERVAL_S = 1.0
+
+
+class OneOffLoop:
+    """Holds the leases of one-off tasks, and cleans up after them."""
+
+    def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
+        self._store = store
+        self._clock = clock
+        self._remaining_s: dict[str, float] = {}
+        self._checked_s = clock.now_s()
+
+    async def run(self) -> None:
+        """Clean up until cancelled."""
+        one_offs = WatchFilter(TASKS, where=lambda task: task.one_off is not None)
+        await run_controller(self, self._store, self._clock, one_offs)
+
+    def renew(self, task_id: str) -> None:
+        """Give a task a whole lease."""
+        self._remaining_s[task_id] = LEASE_S
+
+    def resync(self, view: View) -> None:
+        """Give every task a whole lease, since its client may have waited for a leader."""
+        for service_id in view.list_keys(TASKS, "one_off"):
+            for task_id in view.tasks.list_ids(one_off=service_id):
+                self.renew(task_id)
+
+    def on_event(self, event: StoreEvent) -> None:
+        """Give a new task its first lease."""
+        self._remaining_s.setdefault(event.object.id, LEASE_S)
+
+    async def reconcile(self) -> float:
+        """Check every task."""
+        now_s = self._clock.now_s()
+        # A leader that has stalled could not take renewals, so that time does not count.
+        elapsed_s, self._checked_s = min(now_s - self._checked_s, 2 * _INTERVAL_S), now_s
+        for task_id in list(self._remaining_s):
+            self._remaining_s[task_id] -= elapsed_s
+            with isolate("task", task_id):
+                await self._check(task_id)
+        return _INTERVAL_S if self._remaining_s else NEVER
+
+    async def _check(self, task_id: str) -> None:
+        view = self._store.view()
+        task = view.tasks.get(task_id)
+        if task is None:
+            del self._remaining_s[task_id]
+            return
+        is_abandoned = self._remaining_s[task_id] <= 0
+        cleaned = clean_up(view, task, is_abandoned=is_abandoned)
+        if cleaned != task:
+            log.info("one_off.cleaned_up", task=task.name, is_abandoned=is_abandoned)
+            await self._store.update(partial(_write, task, cleaned))
+
+
+def _write(planned: Task, cleaned: Task | None, tx: Transaction) -> None:
+    """Store a decision, unless the task has changed since; its event brings the next check."""
+    if tx.tasks.get(planned.id) != planned:
+        return
+    if cleaned is None:
+        tx.tasks.remove(planned.id)
+    else:
+        tx.tasks.update(cleaned)

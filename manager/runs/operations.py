@@ -1,0 +1,102 @@
+"""Create, start, renew and remove one-off tasks, and run jobs on request."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from api.errors import Conflict, InvalidArgument, Unavailable
+from api.ids import new_object_id
+from api.types.runs import JobRunResponse, JobRunStatus, OneOffRequest, RunTask
+from api.types.tasks import TaskState
+from manager.cluster.env import ClusterEnv
+from manager.cluster.services.refs import resolve_service
+from manager.cluster.tasks.refs import resolve_task
+from manager.core.objects.task import Task
+from manager.core.store.query import Rows
+from manager.core.store.transaction import Transaction
+from manager.core.task_version import with_wire_version
+from manager.runs.core.job import describe_run, require_run, start_run
+from manager.runs.core.one_off import build_one_off, check_node, check_request
+from manager.runs.core.placement import choose_position
+from manager.runs.core.status import describe_task
+
+
+async def create_one_off(env: ClusterEnv, ref: str, request: OneOffRequest) -> RunTask:
+    """Create a one-off task, which waits for `start_one_off` once its container exists.
+
+    Errors:  NoSuchService, InvalidArgument, PermissionDenied; Conflict if the data is out of reach.
+    """
+    check_request(request)
+    task_id = new_object_id()
+
+    def change(tx: Transaction) -> Task:
+        service = resolve_service(tx.services, ref)
+        if service.spec.TaskTemplate.ContainerSpec is None:
+            raise InvalidArgument(f"service {service.spec.Name} runs no containers")
+        position = choose_position(tx, service, request.Slot)
+        task = build_one_off(service, request, position, task_id, tx.now_ns)
+        return tx.tasks.create(with_wire_version(tx, task))
+
+    task = await env.store.update(change)
+    return describe_task(env.store.view(), task)
+
+
+async def start_one_off(env: ClusterEnv, ref: str) -> None:
+    """Start a one-off task; a repetition does nothing. Errors: NoSuchTask, Conflict."""
+
+    def change(tx: Transaction) -> None:
+        task = _resolve_one_off(tx.tasks, ref)
+        if task.desired_state > TaskState.COMPLETE:
+            reason = (task.one_off and task.one_off.stop_reason) or "its client has gone"
+            raise Conflict(f"{task.name} was stopped: {reason}")
+        if (node := tx.nodes.get(task.node_id)) is not None:
+            check_node(task, node)
+        tx.tasks.update(replace(task, desired_state=TaskState.COMPLETE))
+
+    await env.store.update(change)
+
+
+async def renew_one_off(env: ClusterEnv, ref: str) -> RunTask:
+    """Extend a one-off task's lease, and return its state. Errors: NoSuchTask, Unavailable."""
+    view = await env.store.read_current()
+    task = _resolve_one_off(view.tasks, ref)
+    if (renew := env.renew_one_off()) is None:
+        raise Unavailable("this manager is no longer the leader")
+    renew(task.id)
+    return describe_task(view, task)
+
+
+async def remove_one_off(env: ClusterEnv, ref: str) -> None:
+    """Have a one-off task stopped and deleted. Errors: NoSuchTask, InvalidArgument."""
+
+    def change(tx: Transaction) -> None:
+        tx.tasks.update(replace(_resolve_one_off(tx.tasks, ref), desired_state=TaskState.REMOVE))
+
+    await env.store.update(change)
+
+
+def _resolve_one_off(rows: Rows[Task], ref: str) -> Task:
+    task = resolve_task(rows, ref)
+    if task.one_off is None:
+        raise InvalidArgument(f"{task.name} is not a one-off task")
+    return task
+
+
+async def run_job(env: ClusterEnv, ref: str) -> JobRunResponse:
+    """Start a run of a job now. Errors: NoSuchService, InvalidArgument, Conflict."""
+
+    def change(tx: Transaction) -> JobRunResponse:
+        service = resolve_service(tx.services, ref)
+        started = start_run(service, tx.tasks.by(service=service.id), tx.now_ns)
+        if started is None:
+            return JobRunResponse(MustWait=True)
+        tx.services.update(started)
+        return JobRunResponse(Iteration=require_run(started).iteration)
+
+    return await env.store.update(change)
+
+
+def inspect_job_run(env: ClusterEnv, ref: str, iteration: int | None) -> JobRunStatus:
+    """Return a job's run, by default the current one. Errors: NoSuchService, InvalidArgument."""
+    view = env.store.view()
+    return describe_run(view, resolve_service(view.services, ref), iteration, env.store.now_ns())
