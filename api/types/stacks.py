@@ -133,6 +133,28 @@ class StackChange(Struct, frozen=True, kw_only=True):
     Tasks: TaskForecast | None = None
 
 
+class DeployPhase(StrEnum):
+    """A part of a deploy. With a chain of jobs, `dependencies` and `jobs` come several times."""
+
+    IMAGES = "images"
+    """The nodes pull the new images, and nothing has changed yet."""
+    DEPENDENCIES = "dependencies"
+    """The services that the next jobs depend on are created or updated."""
+    JOBS = "jobs"
+    """Jobs that other services depend on run, while the old release serves."""
+    SERVICES = "services"
+    """All other changes are made."""
+
+
+class PlannedPhase(Struct, frozen=True, kw_only=True):
+    """A phase of a deploy, with its services, the Jobs among them that run, and Images to pull."""
+
+    Phase: DeployPhase
+    Services: list[str]
+    Jobs: list[str] = field(default_factory=list)
+    Images: list[str] = field(default_factory=list)
+
+
 class StackPlan(Struct, frozen=True, kw_only=True):
     """The changes that a deploy would make. It would be refused if there are any Errors."""
 
@@ -142,6 +164,7 @@ class StackPlan(Struct, frozen=True, kw_only=True):
     Warnings: list[str]
     Errors: list[str]
     Hazards: list[Hazard] = field(default_factory=list)
+    Phases: list[PlannedPhase] = field(default_factory=list)
     Defaults: StackDefaults | None = None
 
 
@@ -174,6 +197,7 @@ class StackDeployResponse(Struct, frozen=True, kw_only=True):
     Warnings: list[str] = field(default_factory=list)
     Hazards: list[Hazard] = field(default_factory=list)
     Defaults: StackDefaults = StackDefaults.V0_3
+    Phases: list[PlannedPhase] = field(default_factory=list)
 
 
 class DeployState(StrEnum):
@@ -202,7 +226,7 @@ class ServiceState(StrEnum):
     STARTING = "starting"
     STOPPING = "stopping"
     WAITING = "waiting"
-    """Its tasks wait for the services in `skep.depends_on`."""
+    """Its tasks wait for the services in `skep.depends_on`, or its change for a later phase."""
     CRASHING = "crashing"
     ROLLING_OUT = "rolling_out"
     PAUSED = "paused"
@@ -220,6 +244,7 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     Errors: the errors of the tasks that made the deploy fail.
     Commit: a rollback has that of the revision that it restored.
     Images: by service; none if the deploy has failed.
+    Phase: the phase that the deploy is in, or ended in; null if it has only one.
     """
 
     Number: int
@@ -233,6 +258,7 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     Message: str = ""
     Commit: str = ""
     Images: dict[str, str] = field(default_factory=dict)
+    Phase: DeployPhase | None = None
 
 
 class FailedTask(Struct, frozen=True, kw_only=True):

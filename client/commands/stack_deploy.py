@@ -21,7 +21,12 @@ from api.types.stacks import (
 from client.command import Command, UsageError
 from client.commands.stack import add_stack_argument
 from client.commands.stack_files import add_file_arguments, load_from_arguments
-from client.commands.stack_format import format_changes, format_plan, format_rollback_plan
+from client.commands.stack_format import (
+    format_changes,
+    format_phases,
+    format_plan,
+    format_rollback_plan,
+)
 from client.commands.stack_notes import add_commit_flag, add_message_flag, with_notes
 from client.commands.stack_secrets import (
     add_secret_flags,
@@ -222,6 +227,7 @@ def _start(api: ApiClient, args: argparse.Namespace, stack: str, verb: str, body
         action = "Undoing" if response.IsAborted else "Deploying"
         lines = [
             *format_changes(response.Changes),
+            *format_phases(response.Phases),
             f"{action} revision {response.Revision} of stack {stack}.",
         ]
     if response.IsUnchanged or args.detach:

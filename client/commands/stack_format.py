@@ -9,9 +9,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from api.types.stacks import (
     ABORTED_BY,
     IMAGE_LABEL,
+    DeployPhase,
     DeployState,
     FailedTask,
     FieldChange,
+    PlannedPhase,
     ServiceState,
     StackChange,
     StackHistoryEntry,
@@ -53,6 +55,7 @@ _DURATION_PATH = re.compile(
 def format_plan(plan: StackPlan) -> Iterator[str]:
     """Yield a plan's changes, and a line that sums them up."""
     yield from format_changes(plan.Changes)
+    yield from format_phases(plan.Phases)
     counts = Counter(change.Action for change in plan.Changes)
     if plan.Errors:
         return
@@ -84,10 +87,26 @@ def format_changes(changes: Sequence[StackChange]) -> Iterator[str]:
                 yield f"    {_format_field(field)}"
 
 
+def format_phases(phases: Sequence[PlannedPhase]) -> Iterator[str]:
+    """Yield a line for each phase of a deploy, unless it only changes services."""
+    if all(phase.Phase is DeployPhase.SERVICES and not phase.Jobs for phase in phases):
+        return
+    for number, phase in enumerate(phases, 1):
+        names = {
+            "pull": [_DIGEST.sub(r"\1", image) for image in phase.Images],
+            "deploy": [] if phase.Images else [n for n in phase.Services if n not in phase.Jobs],
+            "run": phase.Jobs,
+        }
+        actions = "; ".join(f"{verb} {', '.join(items)}" for verb, items in names.items() if items)
+        yield f"Phase {number}, {phase.Phase}: {actions}"
+
+
 def format_state(stack: str, revision: StackHistoryEntry) -> str:
     """Return the state of a revision, as the start of a sentence."""
     results = _ABORTED_RESULTS if revision.Reason.startswith(ABORTED_BY) else _RESULTS
-    return f"Revision {revision.Number} of stack {stack} {results[revision.State]}"
+    text = f"Revision {revision.Number} of stack {stack} {results[revision.State]}"
+    has_phase = revision.State is DeployState.DEPLOYING and revision.Phase
+    return f"{text} (phase {revision.Phase})" if has_phase else text
 
 
 def format_result(

@@ -96,6 +96,8 @@ class _DeployWatch:
             lines.insert(0, f"{format_state(self._stack, revision)}.")
         elif revision.State is DeployState.PAUSED:
             lines += hints
+        elif revision.Phase:
+            lines.insert(0, f"Phase: {revision.Phase}")
         progress.report(status, *([revision.State] if self._is_formatted else []), *lines)
         return exit_code
 

@@ -5,6 +5,7 @@
     services.py      ... its services
     contents.py      ... its secrets and configs
     changeset.py     collect the changes, warnings and faults of those writes
+    phases.py        spread them over the deploy's steps (core/phases.py, core/pulls.py)
     transitions.py   start a revision; carry out the state machine's decisions
     loop.py          run the state machine (core/machine.py) on the leader
     task_output.py   read the last output of failed tasks; core/masking.py hides their secrets
@@ -13,8 +14,9 @@
 
 Invariants:
 - A plan is a deploy on a draft that is thrown away, so both make the same checks.
-- One transaction writes all changes of a deploy, and the revision that can undo them. One
-  transaction undoes them. Nothing depends on the client, or on a leader's memory.
+- One transaction checks all changes of a deploy. One transaction writes each step's changes, with
+  the revision that can undo them, and one undoes them all. Nothing depends on the client, or on a
+  leader's memory.
 - A stack's objects are those with Docker's namespace label, whichever command created them.
-- Revisions refer to secrets by id, and never hold their data.
+- Revisions refer to secrets by id. Only a step that has not begun holds a new version's data.
 """

@@ -31,16 +31,45 @@ from manager.stacks.core.members import (
     list_networks,
     list_services,
 )
+from manager.stacks.core.phases import with_single_attempts
 from manager.stacks.credentials import add_login_hazards, find_rotations, keep_credentials
 from manager.stacks.services import put_service, restore_service, with_newest_contents
 
 
-def apply_spec(changeset: Changeset, request: StackDeployRequest) -> None:
-    """Write the objects of a stack's spec. Objects that it lacks are only marked for pruning."""
+def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeployRequest:
+    """Write the objects of a stack's spec, and return the request with the stack's defaults.
+
+    Objects that the spec lacks are only marked for pruning.
+    """
     spec = request.Spec
     if request.Defaults is StackDefaults.V0_4 and changeset.tx.schema < STACK_DEFAULTS.schema:
         raise FeatureUnavailable(STACK_DEFAULTS)
     changeset.defaults = request.Defaults or changeset.defaults
+    if changeset.defaults is StackDefaults.V0_4:
+        request = replace(request, Spec=with_single_attempts(request.Spec))
+    write_objects(changeset, request)
+    add_login_hazards(changeset, request)
+    declared = {
+        *(("service", service.Name) for service in spec.Services),
+        *(("network", n) for n in (*(n.Name for n in spec.Networks), *spec.ExternalNetworks)),
+        *(("secret", n) for n in (*(s.Name for s in spec.Secrets), *spec.ExternalSecrets)),
+        *(("config", n) for n in (*(c.Name for c in spec.Configs), *spec.ExternalConfigs)),
+    }
+    for kind, name, object_id in _list_members(changeset):
+        if (kind, name) not in declared and request.Prune:
+            _prune_later(changeset, kind, name, object_id)
+        elif (kind, name) not in declared and kind == "service":
+            changeset.warn(kind, name, ["it is not in the file, and stays: --prune removes it"])
+    _check_dependencies(changeset)
+    return request
+
+
+def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
+    """Write the objects of a request: the whole stack, or the part for one step of its deploy.
+
+    Only this function runs again in a later step. `apply_spec` prepares the request for it.
+    """
+    spec = request.Spec
     changeset.restores_secrets = request.RestoreSecrets
     for network in spec.Networks:
         with changeset.attempt("network", network.Name):
@@ -59,19 +88,6 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> None:
     services = [SavedService(s, request.RegistryAuth.get(s.Name, "")) for s in spec.Services]
     _write_services(changeset, services, put_service)
     check_new_contents(changeset)
-    add_login_hazards(changeset, request)
-    declared = {
-        *(("service", service.Name) for service in spec.Services),
-        *(("network", n) for n in (*(n.Name for n in spec.Networks), *spec.ExternalNetworks)),
-        *(("secret", n) for n in (*(s.Name for s in spec.Secrets), *spec.ExternalSecrets)),
-        *(("config", n) for n in (*(c.Name for c in spec.Configs), *spec.ExternalConfigs)),
-    }
-    for kind, name, object_id in _list_members(changeset):
-        if (kind, name) not in declared and request.Prune:
-            _prune_later(changeset, kind, name, object_id)
-        elif (kind, name) not in declared and kind == "service":
-            changeset.warn(kind, name, ["it is not in the file, and stays: --prune removes it"])
-    _check_dependencies(changeset)
 
 
 def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
@@ -120,7 +136,7 @@ def _restore_dependencies(changeset: Changeset, snapshot: StackSnapshot, since_n
             _put_network(changeset, network)
     for content in snapshot.contents:
         with changeset.attempt("secret or config", content.id):
-            restore_content(changeset, content, since_ns)
+            restore_content(changeset, content, max(since_ns, content.replaced_ns))
 
 
 def _write_services(

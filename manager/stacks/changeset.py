@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from api.errors import SkepError, strip_rpc_prefix
 from api.types.hazards import Hazard, HazardKind
 from api.types.stacks import NAMESPACE_LABEL, FieldChange, StackChange, StackDefaults
-from manager.core.objects.stack import WatchedService
+from manager.core.objects.stack import DeployStep, StackSnapshot, WatchedService
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.stacks.core.history import get_defaults
@@ -29,6 +29,8 @@ class Changeset:
     admit:       judges the writes for one object, where no request's store does.
     defaults:    those of the stack, which the changeset's revision stores.
     restores_secrets:  whether secrets may return to earlier values; None leaves it to `defaults`.
+    steps:       those of a deploy that has several.
+    target:      the stack after all steps, if their writes are not in the transaction.
     """
 
     tx: Transaction
@@ -45,6 +47,8 @@ class Changeset:
     hazards: list[Hazard] = field(default_factory=list)
     restores_secrets: bool | None = None
     defaults: StackDefaults = field(init=False)
+    steps: list[DeployStep] = field(default_factory=list)
+    target: StackSnapshot | None = None
 
     def __post_init__(self) -> None:
         # Before the first write, which makes a new stack look like one that Docker has created.

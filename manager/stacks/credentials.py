@@ -12,7 +12,7 @@ from api.types.stacks import DeployState, StackDefaults, StackDeployRequest
 from manager.core.image_registry import get_registry
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
-from manager.core.objects.stack import SavedContent, SavedService, StackSnapshot
+from manager.core.objects.stack import SavedContent, SavedService, StackRevision, StackSnapshot
 from manager.core.store.transaction import Transaction
 from manager.secrets.core.history import get_current_since_ns, get_number, list_older_versions
 from manager.secrets.core.kept_versions import list_secret_references
@@ -66,6 +66,11 @@ def keep_deployed_secrets(tx: Transaction, stack: str) -> None:
     revision = find_latest(tx, stack)
     if revision is None or revision.state not in (DeployState.DEPLOYING, DeployState.PAUSED):
         return
+    tx.stack_revisions.update(with_deployed_secrets(tx, revision))
+
+
+def with_deployed_secrets(tx: Transaction, revision: StackRevision) -> StackRevision:
+    """Return a revision whose rollback leaves the secrets that it has changed so far."""
     kept: dict[str, Secret] = {}
     for saved in revision.baseline.contents:
         version = tx.secrets.get(saved.id)
@@ -89,16 +94,21 @@ def keep_deployed_secrets(tx: Transaction, stack: str) -> None:
         ],
     )
     created_ids = [id_ for id_ in revision.created_ids if id_ not in new_ids.values()]
-    tx.stack_revisions.update(replace(revision, baseline=baseline, created_ids=created_ids))
+    return replace(revision, baseline=baseline, created_ids=created_ids)
 
 
 def find_rotations(tx: Transaction, baseline: StackSnapshot, since_ns: int) -> dict[str, str]:
     """Map the versions of a baseline to those that other commands have made current since then."""
+    replaced_ns = {  # a later step of the deploy itself is no such command
+        get_original_name(version): saved.replaced_ns
+        for saved in baseline.contents
+        if (version := tx.secrets.get(saved.id) or tx.configs.get(saved.id))
+    }
     return {
         old_id: newest.id
         for saved in baseline.services.values()
         for old_id, newest in find_newest_versions(tx, saved.spec.TaskTemplate).items()
-        if get_current_since_ns(newest) > since_ns
+        if get_current_since_ns(newest) > max(since_ns, replaced_ns.get(newest.spec.Name, 0))
     }
 
 

@@ -56,6 +56,7 @@ from manager.stacks.core.rollbacks import (
 from manager.stacks.core.trial import forecast_tasks
 from manager.stacks.credentials import keep_deployed_secrets
 from manager.stacks.images import StackImages, check_request_images, check_snapshot_images
+from manager.stacks.phases import divide_into_steps, rehearse_steps
 from manager.stacks.transitions import start_revision, store_revision, undo_deploy
 from manager.trust.core.checks import get_policy
 from vault.core.sources import is_synced
@@ -174,8 +175,10 @@ async def deploy_stack(
         images.check_kept(tx)
         changeset = Changeset(tx, stack, principal.author, env.rollout_monitor())
         baseline = take_snapshot(tx, stack, uses_stable_side=True)
-        apply_spec(changeset, images.pin_request(request))
-        images.record(changeset)
+        with tx.savepoint():
+            written = apply_spec(changeset, images.pin_request(request))
+            images.record(changeset)
+            phases = divide_into_steps(changeset, written, baseline)
         plan_id = _compute_plan_id(changeset)
         if request.PlanID not in ("", plan_id):
             raise Conflict(
@@ -185,6 +188,7 @@ async def deploy_stack(
         if request.RestoreSecrets is False:
             keep_deployed_secrets(tx, stack)
         response = replace(response, Hazards=plan.Hazards, Defaults=changeset.defaults)
+        response = replace(response, Phases=phases)
         response = record_notes(tx, stack, response, request)
         return replace(response, Changes=plan.Changes) if plan_id == plan.ID else response
 
@@ -258,18 +262,24 @@ def _try_deploy(
     stack = request.Spec.Name
     changeset = Changeset(tx, stack, "", monitor)
     baseline = take_snapshot(tx, stack, uses_stable_side=True)
-    apply_spec(changeset, images.pin_request(request))
-    images.record(changeset)
+    with tx.savepoint():
+        written = apply_spec(changeset, images.pin_request(request))
+        images.record(changeset)
+        changes = _forecast_changes(changeset)
+        phases = divide_into_steps(changeset, written, baseline)
     plan_id = _compute_plan_id(changeset)
-    start_revision(changeset, baseline, "", request.Deadline)  # it counts towards the size limit
+    # The revision and the writes of all steps count towards the size limit, and need the rights.
+    revision = start_revision(changeset, baseline, "", request.Deadline)
+    changeset.faults += rehearse_steps(tx, revision)
     return StackPlan(
         Stack=stack,
         ID=plan_id,
-        Changes=_forecast_changes(changeset),
+        Changes=changes,
         Warnings=[*dict.fromkeys(changeset.warnings)],
         Errors=changeset.faults,
         Hazards=changeset.list_hazards(),
         Defaults=changeset.defaults,
+        Phases=phases,
     )
 
 

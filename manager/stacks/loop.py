@@ -25,6 +25,7 @@ from manager.stacks.core.history import delete_history_if_empty, find_latest
 from manager.stacks.core.machine import advance
 from manager.stacks.core.members import list_services
 from manager.stacks.core.progress import assess_deploy
+from manager.stacks.core.pulls import list_leftover_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.task_output import read_failed_tasks
 from manager.stacks.transitions import advance_deploy
 from manager.store.replicated_store import ReplicatedStore
@@ -72,6 +73,8 @@ class StackLoop:
         self._queue, self._active_stacks = DelayQueue(), set()
         for revision in view.stack_revisions:
             self._queue.add(revision.stack)
+        for stack in view.list_keys(TASKS, "pull"):
+            self._queue.add(stack)
 
     def on_event(self, event: StoreEvent) -> None:
         """Enqueue the deploys that a change may affect."""
@@ -96,6 +99,10 @@ class StackLoop:
 
     async def _reconcile_stack(self, stack: str) -> None:
         view, now_ns, started_s = self._store.view(), self._now_ns(), self._clock.now_s()
+        if list_leftover_pull_tasks(view, stack):  # a client has ended the deploy, or the stack
+            await self._store.update(partial(remove_leftover_pull_tasks, stack=stack))
+            self._queue.add(stack)
+            return
         revision = find_latest(view, stack)
         if revision is None or revision.state.is_final:
             self._active_stacks.discard(stack)

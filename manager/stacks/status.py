@@ -102,10 +102,13 @@ def _describe(
     by_id = {service.id: service for service in progress}
     services = {service.id: service for service in list_services(view, stack)}
     services |= {service.id: service for service in filter(None, map(view.services.get, by_id))}
+    described = [_describe_service(view, s, by_id.get(s.id), counts) for s in services.values()]
+    if revision is not None:
+        described += [_describe_new_service(revision, p) for p in progress if not p.id]
     return StackStatus(
         Name=stack,
         Revision=None if revision is None else to_history_entry(revision),
-        Services=[_describe_service(view, s, by_id.get(s.id), counts) for s in services.values()],
+        Services=described,
         Defaults=StackDefaults.V0_3 if revision is None else revision.defaults,
     )
 
@@ -125,6 +128,19 @@ def _describe_service(
     )
 
 
+def _describe_new_service(revision: StackRevision, progress: ServiceProgress) -> StackServiceStatus:
+    """Describe a service that a later step will create."""
+    container = revision.snapshot.services[progress.name].spec.TaskTemplate.ContainerSpec
+    return StackServiceStatus(
+        Name=progress.name,
+        Image="" if container is None else container.Image,
+        RunningTasks=0,
+        DesiredTasks=0,
+        State=progress.state,
+        Message=progress.message,
+    )
+
+
 def _count_tasks(view: View, service: Service) -> tuple[int, int]:
     status = compute_service_status(service, view.tasks.by(service=service.id), view.nodes)
     return status.RunningTasks, status.DesiredTasks if service.job is None else status.RunningTasks
@@ -132,6 +148,7 @@ def _count_tasks(view: View, service: Service) -> tuple[int, int]:
 
 def to_history_entry(revision: StackRevision) -> StackHistoryEntry:
     """Return a revision in its API form."""
+    step = revision.step or next(iter(revision.next_steps), None)
     return StackHistoryEntry(
         Number=revision.number,
         State=revision.state,
@@ -148,4 +165,5 @@ def to_history_entry(revision: StackRevision) -> StackHistoryEntry:
             for name, saved in revision.snapshot.services.items()
             if (container := saved.spec.TaskTemplate.ContainerSpec)
         },
+        Phase=step and step.phase,
     )

@@ -8,6 +8,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from api.errors import SkepError
+from api.ids import new_object_id
 from api.types.stacks import DeployState, FailedTask
 from manager.cluster.networks.remove import delete_network
 from manager.cluster.secrets_and_configs import check_unused
@@ -31,13 +32,15 @@ from manager.stacks.core.history import (
     list_referring_revisions,
     trim_history,
 )
-from manager.stacks.core.machine import advance, fail
+from manager.stacks.core.machine import advance, fail, without_next_steps
 from manager.stacks.core.members import (
     list_contents,
     list_services,
     take_snapshot,
 )
 from manager.stacks.core.progress import assess_deploy
+from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
+from manager.stacks.phases import write_step
 
 _ROLLBACK_AUTHOR = "failed deploy"
 
@@ -60,14 +63,16 @@ def start_revision(
             progress_ns=tx.now_ns,
         )
         add_revision(tx, taken_over)
-    names = {watched.name for watched in changeset.watched}
+    pending = [service for step in changeset.steps for service in step.pending]
+    names = {watched.name for watched in (*changeset.watched, *pending)}
+    snapshot = take_snapshot(tx, stack, without_ids=changeset.pruned_ids)
     services = {name: saved for name, saved in baseline.services.items() if name in names}
     revision = StackRevision(
         id="",
         stack=stack,
         author=changeset.author,
         summary=summary,
-        snapshot=take_snapshot(tx, stack, without_ids=changeset.pruned_ids),
+        snapshot=replace(snapshot, services=(changeset.target or snapshot).services),
         baseline=replace(baseline, services=services),
         watched=changeset.watched,
         created_ids=changeset.created_ids,
@@ -75,6 +80,7 @@ def start_revision(
         progress_ns=tx.now_ns,
         deadline_ns=deadline_ns,
         defaults=changeset.defaults,
+        next_steps=changeset.steps,
     )
     return add_revision(tx, revision)
 
@@ -93,10 +99,13 @@ def advance_deploy(tx: Transaction, stack: str, failed_tasks: list[FailedTask] |
             advanced = replace(advanced, failed_tasks=[*revision.failed_tasks, *failed_tasks])
         if advanced is not revision:
             store_revision(tx, revision, advanced)
+    remove_leftover_pull_tasks(tx, stack)
 
 
 def store_revision(tx: Transaction, before: StackRevision, revision: StackRevision) -> None:
-    """Store a changed revision, together with the effects of its new state."""
+    """Store a changed revision, together with the effects of its new state or step."""
+    if revision.state is DeployState.DEPLOYING and before.next_steps != revision.next_steps:
+        revision = _begin_step(tx, revision)
     if revision.state is DeployState.ROLLING_BACK and before.state is not revision.state:
         revision = _roll_back(tx, revision)
     if not revision.state.is_final:
@@ -117,11 +126,21 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
         )
 
 
+def _begin_step(tx: Transaction, revision: StackRevision) -> StackRevision:
+    """Start a step's pulls, or make its writes. If the cluster refuses them by now, fail."""
+    create_pull_tasks(tx, revision, new_object_id)
+    revision, faults = write_step(tx, revision, partial(_admit, tx, revision, is_undo=False))
+    return fail(revision, "; ".join(faults), tx.now_ns) if faults else revision
+
+
 def undo_deploy(tx: Transaction, revision: StackRevision) -> Changeset:
     """Restore all that can be restored. New services go first, to free their ports and hosts."""
     _remove_services(tx, revision, revision.created_ids)
     changeset = Changeset(tx, revision.stack, _ROLLBACK_AUTHOR, admit=partial(_admit, tx, revision))
-    apply_baseline(changeset, revision.baseline, revision.meta.created_ns)
+    names = {watched.name for watched in revision.watched}  # the others were never written
+    written = {name: saved for name, saved in revision.baseline.services.items() if name in names}
+    baseline = replace(revision.baseline, services=written)
+    apply_baseline(changeset, baseline, revision.meta.created_ns)
     return changeset
 
 
@@ -134,7 +153,7 @@ def _roll_back(tx: Transaction, revision: StackRevision) -> StackRevision:
 def _without_deploy_state(revision: StackRevision) -> StackRevision:
     is_deployed = revision.state is DeployState.DEPLOYED
     return replace(
-        revision,
+        without_next_steps(revision),
         snapshot=revision.snapshot if is_deployed else StackSnapshot(),
         baseline=StackSnapshot(),
         watched=[],
@@ -145,12 +164,12 @@ def _without_deploy_state(revision: StackRevision) -> StackRevision:
     )
 
 
-def _admit(tx: Transaction, revision: StackRevision) -> None:
+def _admit(tx: Transaction, revision: StackRevision, *, is_undo: bool = True) -> None:
     """Judge the writes of a savepoint, since objects may have changed hands since the request."""
     if revision.entitlements is not None:
         from manager.access.admission import changes  # noqa: PLC0415 - off in most clusters
 
-        changes.admit_deploy_step(tx, revision)
+        changes.admit_deploy_step(tx, revision, is_undo=is_undo)
 
 
 def _remove_services(tx: Transaction, revision: StackRevision, object_ids: Collection[str]) -> None:

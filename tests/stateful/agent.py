@@ -62,6 +62,8 @@ class Agent:
         self.csi_info: list[NodeCSIInfo] = []
         self.is_cut_off = False
         self.rejects_tasks = False
+        self.missing_images: set[str] = set()
+        self.slow_images: set[str] = set()
         self.planned_exits: dict[str, tuple[float, TaskState]] = {}
         self._crashes = crashes
         self._assigned: dict[AssignmentKey, AssignedObject] = {}
@@ -165,7 +167,9 @@ class Agent:
             return
         if task.DesiredState > S.COMPLETE:
             self._enter(task.ID, max(state, S.ACCEPTED), then=(_STOP_S, S.SHUTDOWN))
-        elif self.rejects_tasks:
+        elif task.Spec.ContainerSpec.Image in self.slow_images:
+            self._enter(task.ID, S.PREPARING)
+        elif self.rejects_tasks or task.Spec.ContainerSpec.Image in self.missing_images:
             self._enter(task.ID, S.REJECTED)
         elif task.DesiredState is S.READY:
             self._enter(task.ID, S.READY)

@@ -12,12 +12,13 @@ from api.access.rights import AdminRequired, Rights
 from api.access.roles import ADMIN, ALL
 from api.errors import PermissionDenied
 from api.types.access import AccessPolicy, Grant
+from api.types.assignments import Confinement
 from manager.access.admission.core.contents import admit_content
 from manager.access.admission.core.networks import admit_cluster, admit_network
 from manager.access.admission.core.one_offs import admit_one_off
 from manager.access.admission.core.quota import check_quotas
 from manager.access.admission.core.review import Review
-from manager.access.admission.core.services import admit_service
+from manager.access.admission.core.services import admit_service, choose_confinement
 from manager.access.core.nodes import may_run_on
 from manager.access.core.state import get_access_policy
 from manager.core.objects.claim import Claim
@@ -38,9 +39,10 @@ def admit_changes(tx: Transaction, rights: Rights) -> None:
     _admit(Review(tx, rights))
 
 
-def admit_deploy_step(tx: Transaction, revision: StackRevision) -> None:
-    """Judge a deploy's later writes, which roll back or prune, as writes of its restricted author.
+def admit_deploy_step(tx: Transaction, revision: StackRevision, *, is_undo: bool = True) -> None:
+    """Judge a deploy's later writes as writes of its restricted author.
 
+    is_undo: they roll back or prune, which the scope's limits never prevent.
     Errors:  PermissionDenied.
     """
     index = GrantIndex(replace(get_access_policy(tx) or AccessPolicy(), Grants=[]))
@@ -49,7 +51,7 @@ def admit_deploy_step(tx: Transaction, revision: StackRevision) -> None:
     role, scope_name = ("deployer", ALL) if scope is None else (ADMIN, scope.Name)
     grant = Grant(Role=role, Scope=scope_name, Entitlements=revision.entitlements or [])
     rights = index.sum_grants(revision.author, [grant])
-    _admit(Review(tx, rights, is_undo=True))
+    _admit(Review(tx, rights, is_undo=is_undo))
 
 
 def _admit(review: Review) -> None:
@@ -96,7 +98,8 @@ def _admit_stack_revision(
         for pruned in filter(None, map(rows.get, new.pruned_ids)):
             rights.require("delete", kind, get_owner(pruned), pruned.spec.Name)
     entitlements = sorted(rights.get_permissions(new.stack).entitlements)
-    tx.stack_revisions.update(replace(new, entitlements=entitlements))
+    confinement = choose_confinement(review, new.stack) if new.next_steps else Confinement.NONE
+    tx.stack_revisions.update(replace(new, entitlements=entitlements, confinement=confinement))
 
 
 def _admit_sync_problem(review: Review, old: SyncProblem | None, new: SyncProblem | None) -> None:

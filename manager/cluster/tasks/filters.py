@@ -116,6 +116,7 @@ class TaskFilters:
             and has_prefix(task.name, self._names)
             and (not self._labels or has_labels(task.service_labels, self._labels))
             and (task.spec.Runtime or RuntimeType.CONTAINER) in self._runtimes
+            and not task.pull_for
             and (not self._only_up_to_date or self._is_up_to_date(task))
         )
 

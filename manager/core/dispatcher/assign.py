@@ -125,7 +125,7 @@ class NodeAssignments:
 
     def _task_if_assignable(self, task: Task | None) -> Task | None:
         """Return the task if it must be sent to the node."""
-        if task is None or task.node_id != self._node_id or not task.service_id:
+        if task is None or task.node_id != self._node_id or not (task.service_id or task.pull_for):
             return None  # a task without a service is a standalone container's attachment
         if _get_required_version(task.spec, task.service_labels) > self._wire_version:
             return None  # the agent would ignore a label, or fail to decode this and later messages
@@ -257,7 +257,23 @@ def _get_registry_auth(task: Task, service: Service | None, view: View) -> str:
     return service.registry_auth
 
 
+def _build_pulling_service(task: Task, view: View) -> Service:
+    """Return a service with the credentials and the rights for a task that only pulls an image."""
+    revision = view.stack_revisions.get(task.pull_for)
+    for pull in revision.pulls if revision else ():
+        if revision and pull.task_name == task.service_name:
+            return Service(
+                id="",
+                registry_auth=pull.registry_auth,
+                owner=pull.owner,
+                confinement=pull.confinement or revision.confinement,
+            )
+    return Service(id="", confinement=Confinement.STACK)  # the task is about to be deleted
+
+
 def _to_assigned_task(task: Task, service: Service | None, view: View) -> AssignedTask:
+    if task.pull_for:
+        service = _build_pulling_service(task, view)
     return AssignedTask(
         ID=task.id,
         ServiceID=task.service_id,

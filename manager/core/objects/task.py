@@ -91,6 +91,7 @@ class Task(StoredObject, frozen=True, kw_only=True):
     `drained_node_id` is set if the task replaces a task on that node because of its drain.
     `ending_task_id` is set if it replaces that task because a leased secret expires.
     `one_off` is set if it is no replica of its service, but runs a command: see `manager.runs`.
+    `pull_for` is the id of a stack's revision, if the task only pulls an image for its deploy.
     """
 
     spec: TaskSpec = field(default_factory=TaskSpec)
@@ -117,6 +118,7 @@ class Task(StoredObject, frozen=True, kw_only=True):
     drained_node_id: str = ""
     reload: TaskReload | None = None
     ending_task_id: str = ""
+    pull_for: str = ""
     crashes: CrashCount | None = None
     one_off: OneOff | None = None
 

@@ -20,7 +20,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.rollout import Analysis, Rollout
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import JobRun, Service
-from manager.core.objects.stack import StackRevision
+from manager.core.objects.stack import SavedContent, StackRevision
 from manager.core.objects.task import Task
 from manager.core.objects.volume import Volume
 from manager.core.store.tables import Table
@@ -49,7 +49,11 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Config: {"records": 3, "last_removed_number": 3, "owner": 3},
     Network: {"owner": 3},
     Node: {"gateway_networks": 3, "drain": 3},
+    SavedContent: {"replaced_ns": 4},
     StackRevision: {
+        "step": 4,
+        "next_steps": 4,
+        "confinement": 4,
         "failed_tasks": 4,
         "message": 4,
         "commit": 4,
@@ -57,7 +61,14 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     },
     Volume: {"publications": 3, "open_call": 3, "error": 3},
     TaskStatus: {"Reload": 3},
-    Task: {"drained_node_id": 3, "reload": 3, "ending_task_id": 3, "crashes": 4, "one_off": 4},
+    Task: {
+        "drained_node_id": 3,
+        "reload": 3,
+        "ending_task_id": 3,
+        "crashes": 4,
+        "one_off": 4,
+        "pull_for": 4,
+    },
 }
 """The added fields and their schemas, by Struct (stored objects and Structs inside them)."""
 

@@ -276,6 +276,10 @@ def _slot(task: Task) -> tuple[str, ...]:
     return (slot_key(task.service_id, task.slot),) if has_slot else ()
 
 
+def _pulling_stack(task: Task) -> tuple[str, ...]:
+    return (task.pull_for.rpartition(".")[0],) if task.pull_for else ()
+
+
 def slot_key(service_id: str, slot: int) -> str:
     """Return a task's key in the index `slot`."""
     return f"{service_id}.{slot}"
@@ -324,6 +328,7 @@ TASKS: Table[Task] = Table(
         "container": TableIndex(_container, ("status.ContainerStatus",)),
         "network": TableIndex(_networks_of_task, ("networks",)),
         "content": TableIndex(_contents_of_task, ("spec", "reload")),
+        "pull": TableIndex(_pulling_stack, ("pull_for",)),
     },
     shared=frozenset({"spec", "service_labels", "endpoint", "log_driver"}),
     group=attrgetter("service_id"),

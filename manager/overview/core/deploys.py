@@ -94,6 +94,7 @@ def _report_deploy(revision: StackRevision, now_ns: int) -> Finding | None:
         case _:
             return None
     message = f"revision {revision.number} {text}"
+    message += f" (phase {revision.step.phase})" if revision.step else ""
     message += f": {revision.reason}" if revision.reason else ""
     command = f"skep stack status {'--watch ' if level is Level.PROGRESS else ''}{revision.stack}"
     return FindingSubject("stack", revision.stack).report(level, reason, message, command)

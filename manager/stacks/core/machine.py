@@ -7,6 +7,13 @@
 
     any state ─ another command replaces or removes a service ─► SUPERSEDED
 
+While it is DEPLOYING or PAUSED, a deploy goes through its steps (phases.py), each of one phase:
+
+    IMAGES ─ pulled ─► DEPENDENCIES ─ ready ─► JOBS ─ complete ─► SERVICES
+                            ▲───── further jobs ─────┘
+
+A step without work is left out. A failure in any step drops the later ones, which are not written.
+
 A service that was ready once stays ready, so that a node which fails during a long canary does not
 undo the deploy. The functions are pure: transitions.py carries out the effects of a new state.
 """
@@ -19,7 +26,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from api.types.stacks import DeployState, ServiceState
-from manager.core.objects.stack import StackRevision
+from manager.core.objects.stack import DeployStep, StackRevision
 from manager.stacks.core.progress import ServiceProgress
 
 _MAX_ERRORS: Final = 20
@@ -37,6 +44,10 @@ def advance(
     if superseded := _find(services, ServiceState.SUPERSEDED):
         return _enter(revision, DeployState.SUPERSEDED, now_ns, _describe(superseded)), 0
     unready = [service for service in services if service.state is not ServiceState.READY]
+    if revision.next_steps and _has_step_ended(revision, unready):
+        ready_ids = [service.id for service in services if service.state is ServiceState.READY]
+        revision = replace(revision.in_next_step(), ready_ids=ready_ids)
+        return _enter(revision, DeployState.DEPLOYING, now_ns, ""), 0
     if not unready:
         is_rollback = revision.state is DeployState.ROLLING_BACK
         state = DeployState.ROLLED_BACK if is_rollback else DeployState.DEPLOYED
@@ -55,17 +66,35 @@ def fail(
     """Return the revision after its deploy, or its rollback, has failed."""
     errors = [*revision.errors, *(error for service in services for error in service.errors)]
     revision = replace(revision, errors=[*dict.fromkeys(errors)][:_MAX_ERRORS], ready_ids=[])
+    revision = without_next_steps(revision)
     if revision.state is DeployState.ROLLING_BACK:
         reason = f"{revision.reason}; then the rollback failed: {reason}"
         return _enter(revision, DeployState.ROLLBACK_FAILED, now_ns, reason)
     return _enter(revision, DeployState.ROLLING_BACK, now_ns, reason)
 
 
+def without_next_steps(revision: StackRevision) -> StackRevision:
+    """Return a revision that writes and pulls nothing more, and keeps only its step's name."""
+    step = revision.step and DeployStep(revision.step.phase, [])
+    return replace(revision, step=step, next_steps=[])
+
+
+def _has_step_ended(revision: StackRevision, unready: Sequence[ServiceProgress]) -> bool:
+    step = revision.step
+    if _find(unready, ServiceState.FAILED):
+        return False
+    states = {service.state for service in unready if step and service.name in step.services}
+    # A service that has its image goes on to wait for its own step.
+    return states <= ({ServiceState.WAITING} if revision.pulls else set())
+
+
 def _wait(
     revision: StackRevision, unready: Sequence[ServiceProgress], now_ns: int
 ) -> tuple[StackRevision, int]:
     states = {service.state for service in unready}
-    crashing = _find(unready, ServiceState.CRASHING)
+    # A service that was created ahead of its step may need what a later step brings.
+    later = {n for step in revision.next_steps if step.writes for n in step.services}
+    crashing = _find([s for s in unready if s.name not in later], ServiceState.CRASHING)
     # A service may crash only because another one, which it needs, is still starting.
     if crashing and ServiceState.STARTING not in states:
         return fail(revision, _describe(crashing), now_ns, unready), 0

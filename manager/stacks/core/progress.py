@@ -31,6 +31,7 @@ from manager.secrets.reload.core.progress import get_ready_ns, is_reloading
 from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_absent
 from manager.stacks.core.diff import is_same_release
 from manager.stacks.core.members import with_network_names
+from manager.stacks.core.pulls import assess_pulls
 from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
 from process.printable import sanitize_line
 
@@ -70,7 +71,8 @@ def assess_deploy(
     services = [_assess_service(view, revision, watched, now_ns) for watched in revision.watched]
     if revision.state is DeployState.ROLLING_BACK:
         return [*services, *_iter_stopping_services(view, revision)]
-    return [_check_crash_loop(view, revision, service, services, now_ns) for service in services]
+    services = [_check_crash_loop(view, revision, s, services, now_ns) for s in services]
+    return [*services, *_iter_pending_services(view, revision, now_ns)]
 
 
 def has_stalled(view: View | Transaction, service: Service, now_ns: int) -> bool:
@@ -79,6 +81,41 @@ def has_stalled(view: View | Transaction, service: Service, now_ns: int) -> bool
         return active_rollout(view, service.id) is None and is_update_paused(service)
     slots = group_slots(view, service, now_ns) if count_wanted_tasks(view, service) else {}
     return any(_has_failed_for_good(tasks[-1], now_ns) for tasks in slots.values())
+
+
+def _iter_pending_services(
+    view: View | Transaction, revision: StackRevision, now_ns: int
+) -> Iterator[ServiceProgress]:
+    """Yield the services that a later step will write."""
+    pulls = assess_pulls(view, revision, now_ns) if revision.pulls else {}
+    for step in revision.next_steps:
+        waiting = ServiceState.WAITING, f"waits for the phase {step.phase}", 0
+        for pending in step.pending:
+            state, message, wake_ns = pulls.get(pending.name, waiting)
+            if interference := _describe_interference(view, revision, pending):
+                state, message = ServiceState.SUPERSEDED, interference
+            yield ServiceProgress(
+                pending.id, pending.name, state, sanitize_line(message), wake_ns=wake_ns
+            )
+
+
+def _describe_interference(
+    view: View | Transaction, revision: StackRevision, pending: WatchedService
+) -> str:
+    """Describe a later command's change of a service, which the deploy must not overwrite."""
+    service = view.services.find(name=pending.name)
+    if not pending.id:
+        return "" if service is None else "another command created it"
+    if (
+        service is None
+        or service.id != pending.id
+        or service.spec.Labels.get(NAMESPACE_LABEL) != revision.stack
+    ):
+        return "another command removed it"
+    is_same = service.spec_version == pending.spec_version or is_same_release(
+        with_network_names(view, service.spec), revision.baseline.services[pending.name].spec
+    )
+    return "" if is_same else "another command updated it"
 
 
 def _assess_service(

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import partial
 from itertools import count, islice
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -16,6 +17,7 @@ from api.types.stacks import TaskForecast
 from api.types.tasks import TaskState, TaskStatus
 from manager.access.core.placement import get_task_constraints
 from manager.claims.core.placement import explain_pending, pin_to_claim
+from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import update_policy
@@ -25,6 +27,7 @@ from manager.core.orchestrator.omitted_slots import SlotKey
 from manager.core.orchestrator.slots import is_global, list_eligible_node_ids
 from manager.core.orchestrator.view import ServiceView
 from manager.core.rollout.changes import active_rollout
+from manager.core.scheduler.pipeline import fits_any
 from manager.core.scheduler.place import Unschedulable
 from manager.core.scheduler.scheduler import Scheduler
 from manager.core.store.tables import slot_key
@@ -32,6 +35,9 @@ from manager.core.store.transaction import Transaction
 from manager.inventory.core.preference import list_data_nodes
 from manager.secrets.reload.core.eligibility import may_reload
 from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
+
+_MIN_LIKELY_NODES: Final = 8
+_MAX_LIKELY_NODES: Final = 100
 
 
 class _Turnover(Struct, frozen=True, kw_only=True):
@@ -59,6 +65,38 @@ def forecast_tasks(tx: Transaction, services: Iterable[Service]) -> dict[str, Ta
         t.service.spec.Name: replace(t.forecast, Unplaced=dict(unplaced.get(t.service.id, {})))
         for t in turnovers
     }
+
+
+def list_likely_nodes(tx: Transaction, service: Service) -> tuple[tuple[str, ...], bool]:
+    """Return the nodes that may get a service's new tasks, and whether each of them will.
+
+    The scheduler decides later, so a small cluster has all its suitable nodes listed. In a large
+    one, the service's own nodes come first, and then those with the fewest tasks.
+    """
+    slots = group_slots(tx, service, tx.now_ns)
+    keys = _list_wanted_slots(tx, service, sorted(slots, key=slot_order))[:_MAX_LIKELY_NODES]
+    tasks = [pin_to_claim(tx, _build_pending_task(tx, service, key)) for key in keys]
+    if all(task.node_id for task in tasks):
+        node_ids = [*dict.fromkeys(task.node_id for task in tasks)]
+        return tuple(id_ for id_ in node_ids if _fits(tx, tasks[0], id_)), True
+    own_ids = {task.node_id for task in (*tasks, *tx.tasks.by(service=service.id))}
+    node_ids = sorted(
+        list_eligible_node_ids(tx, service),
+        key=lambda id_: (id_ not in own_ids, tx.tasks.count(node=id_), id_),
+    )
+    fitting = (id_ for id_ in node_ids if _fits(tx, tasks[0], id_))
+    return tuple(islice(fitting, max(2 * len(tasks), _MIN_LIKELY_NODES))), False
+
+
+def _fits(tx: Transaction, task: Task, node_id: str) -> bool:
+    node = tx.nodes.get(node_id)
+    return node is not None and fits_any(task, {node_id: _assume_registered(node)})
+
+
+def _assume_registered(node: Node) -> Node:
+    """Return a node as ready if it is unknown, as all nodes are directly after an election."""
+    is_unknown = node.status.State == NodeState.UNKNOWN
+    return replace(node, status=replace(node.status, State=NodeState.READY)) if is_unknown else node
 
 
 def _compute_turnover(tx: Transaction, service: Service) -> _Turnover:
@@ -158,10 +196,7 @@ class _Trial:
             list_data_nodes=partial(list_data_nodes, tx),
         )
         for node in tx.nodes:
-            # After an election, all nodes are unknown until they have registered again.
-            is_unknown = node.status.State == NodeState.UNKNOWN
-            ready = replace(node.status, State=NodeState.READY)
-            self._scheduler.set_node(replace(node, status=ready) if is_unknown else node)
+            self._scheduler.set_node(_assume_registered(node))
         for task in tx.tasks.scan():
             if task.status.State > TaskState.PENDING and task.desired_state <= TaskState.COMPLETE:
                 self._scheduler.set_task(task, tx.now_ns)

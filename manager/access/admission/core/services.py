@@ -125,14 +125,18 @@ def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -
     store_owner(review, SERVICES, _store_confinement(review, stack, new), stack)
 
 
+def choose_confinement(review: Review, stack: str) -> Confinement:
+    """Return the mark for the services that a user writes; NONE if a policy's scope limits them."""
+    if review.rights.get_scope(stack) is None:
+        return Confinement.CLUSTER
+    return Confinement.STACK if get_access_policy(review.tx) is None else Confinement.NONE
+
+
 def _store_confinement(review: Review, stack: str, service: Service) -> Service:
     """Mark a service that no scope of a policy limits. A later write never loosens the mark."""
-    if review.rights.get_scope(stack) is None:
-        confinement = service.confinement or Confinement.CLUSTER
-    elif get_access_policy(review.tx) is None:
-        confinement = Confinement.STACK
-    else:
-        return service
+    confinement = choose_confinement(review, stack)
+    if confinement is not Confinement.STACK:
+        confinement = service.confinement or confinement
     if confinement is not service.confinement:
         service = replace(service, confinement=confinement)
         review.tx.services.update(service)

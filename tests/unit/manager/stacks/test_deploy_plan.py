@@ -218,7 +218,7 @@ def test_stack_has_one_deploy_at_a_time(shop: Shop) -> None:
 
 def test_progress_counts_the_tasks_that_still_run_as_before(shop: Shop) -> None:
     shop.deploy(stack(service("web")))
-    shop.start(stack(service("web", "v2")))
+    shop.start(stack(with_container(service("web"), Env=["A=1"])))
     view = shop.env.store.view()
 
     [progress] = assess_deploy(view, find_latest(view, "shop"), shop.env.store.now_ns())

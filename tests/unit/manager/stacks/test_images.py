@@ -96,5 +96,5 @@ def test_image_that_changes_during_a_deploy_is_not_replaced_unchecked(shop, regi
     with pytest.raises(ImageChanged):
         shop.start(spec)
 
-    shop.start(spec)  # as the route does
+    shop.deploy(spec)  # as the route does
     assert get_image(shop.view.services.find(name="shop_web").spec) == signed

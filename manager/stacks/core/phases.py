@@ -1,0 +1,91 @@
+"""Divide the changed services of a deploy into steps.
+
+A *gate* is a job that another service of the stack waits for, such as a migration. Gates run before
+all other changes, except for the changes of the services that they depend on:
+
+    db <- migrate <- web, worker     [dependencies: db]  [jobs: migrate]  [services: web, worker]
+
+A service that the deploy does not change is in no step, but still passes its order on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from api.types.services import ServiceSpec
+from api.types.stacks import DeployPhase, StackSpec
+from api.types.tasks import RestartCondition, RestartPolicy
+from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
+from manager.core.dependencies import Condition, parse_dependencies
+from manager.core.objects.stack import DeployStep
+
+
+class DependencyGraph(Struct, frozen=True):
+    """The direct dependencies of a stack's services by full name, and the gates among them."""
+
+    targets: Mapping[str, Collection[str]]
+    gates: frozenset[str]
+
+    def list_needed(self, names: Iterable[str]) -> set[str]:
+        """Return the services that these depend on, directly or not."""
+        needed: set[str] = set()
+        queue = [*names]
+        for name in queue:
+            new = set(self.targets[name]) - needed
+            needed |= new
+            queue += new
+        return needed
+
+
+def build_graph(stack: str, specs: Collection[ServiceSpec]) -> DependencyGraph:
+    """Return the dependencies among a stack's services. Those on other services are left out."""
+    by_name = {spec.Name.lower(): spec for spec in specs}
+    targets: dict[str, list[str]] = {spec.Name: [] for spec in specs}
+    gates = set()
+    for spec in specs:
+        for dependency in parse_dependencies(spec):
+            name = dependency.name.lower()
+            if target := by_name.get(f"{stack.lower()}_{name}") or by_name.get(name):
+                targets[spec.Name].append(target.Name)
+                if dependency.condition is Condition.COMPLETE and _is_unscheduled_job(target):
+                    gates.add(target.Name)
+    return DependencyGraph(targets, frozenset(gates))
+
+
+def with_single_attempts(stack: StackSpec) -> StackSpec:
+    """Return a stack whose gates are not restarted, unless they have a restart policy."""
+    gates = build_graph(stack.Name, stack.Services).gates
+    never = RestartPolicy(Condition=RestartCondition.NONE.value)
+    services = [
+        replace(spec, TaskTemplate=replace(spec.TaskTemplate, RestartPolicy=never))
+        if spec.Name in gates and spec.TaskTemplate.RestartPolicy is None
+        else spec
+        for spec in stack.Services
+    ]
+    return replace(stack, Services=services)
+
+
+def order_steps(graph: DependencyGraph, changed: Collection[str]) -> list[DeployStep]:
+    """Return the steps for the changed services of a graph without cycles.
+
+    A gate runs as early as it can, so that its failure finds the fewest changes. The last step is
+    always of the phase `services`, and may be empty.
+    """
+    gates = graph.gates.intersection(changed)
+    remaining = graph.list_needed(gates).intersection(changed) | gates
+    last = DeployStep(DeployPhase.SERVICES, sorted(set(changed) - remaining))
+    needs = {name: graph.list_needed([name]) for name in remaining}
+    steps = []
+    while due := {name for name in remaining if remaining.isdisjoint(needs[name])}:
+        phase = DeployPhase.JOBS if due & gates else DeployPhase.DEPENDENCIES
+        steps.append(DeployStep(phase, sorted(due & gates or due)))
+        remaining.difference_update(steps[-1].services)
+    return [*steps, last]
+
+
+def _is_unscheduled_job(spec: ServiceSpec) -> bool:
+    is_job = spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
+    return is_job and SCHEDULE_LABEL not in spec.Labels

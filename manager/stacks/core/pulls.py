@@ -1,0 +1,133 @@
+"""Bring a deploy's new images to the nodes, by tasks that are prepared but never started.
+
+A *pull task* has only an image, and belongs to no service. Nodes of every release pull its image,
+or find that they have it, and report READY; or they report REJECTED. Clients do not see it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.types.container_spec import ContainerSpec
+from api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
+from api.types.tasks import TaskSpec, TaskState, TaskStatus
+from manager.core.objects.owners import get_owner
+from manager.core.objects.service import Service
+from manager.core.objects.stack import ImagePull, StackRevision
+from manager.core.objects.task import Task
+from manager.core.orchestrator.defaults import SECOND_NS
+from manager.core.orchestrator.view import may_keep_tasks
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.stacks.core.history import find_latest
+from manager.stacks.core.trial import list_likely_nodes
+from process.times import to_api_time
+
+SLOW_NODE_NS: Final = 30 * SECOND_NS
+"""How long a deploy waits for the other nodes once one node has an image."""
+
+_MAX_TASKS: Final = 750
+"""The tasks of all pulls are written in one log entry."""
+
+
+def plan_pulls(tx: Transaction, services: Sequence[Service]) -> list[ImagePull]:
+    """Return the pulls for services that are stored with their new images."""
+    pulls = []
+    for service in services:
+        container = service.spec.TaskTemplate.ContainerSpec
+        node_ids, needs_all = list_likely_nodes(tx, service)
+        if container is not None and node_ids:
+            pull = ImagePull(
+                service=service.spec.Name,
+                image=container.Image,
+                registry_auth=service.registry_auth,
+                owner=get_owner(service),
+                confinement=service.confinement,
+                node_ids=node_ids[: _MAX_TASKS // len(services)],
+                needs_all=needs_all,
+            )
+            pulls.append(pull)
+    return pulls
+
+
+def create_pull_tasks(tx: Transaction, revision: StackRevision, new_id: Callable[[], str]) -> None:
+    """Create the tasks of a revision's pulls. Services with the same image share them."""
+    created = set()
+    status = TaskStatus(Timestamp=to_api_time(tx.now_ns), State=TaskState.ASSIGNED)
+    for pull, name in _with_task_names(revision.pulls):
+        spec = TaskSpec(ContainerSpec=ContainerSpec(Image=pull.image, Command=["true"]))
+        for node_id in pull.node_ids:
+            if (name, node_id) not in created and node_id in tx.nodes:
+                created.add((name, node_id))
+                task = Task(
+                    id=new_id(),
+                    spec=spec,
+                    service_name=name,
+                    service_labels={NAMESPACE_LABEL: revision.stack},
+                    node_id=node_id,
+                    desired_state=TaskState.READY,
+                    status=status,
+                    pull_for=revision.id,
+                )
+                tx.tasks.create(task)
+
+
+def list_leftover_pull_tasks(view: View | Transaction, stack: str) -> list[Task]:
+    """Return a stack's pull tasks that no deploy waits for."""
+    latest = find_latest(view, stack)
+    is_pulling = latest is not None and latest.state is DeployState.DEPLOYING and latest.pulls
+    tasks = view.tasks.by(pull=stack)
+    return [t for t in tasks if not (latest and is_pulling and t.pull_for == latest.id)]
+
+
+def remove_leftover_pull_tasks(tx: Transaction, stack: str) -> None:
+    """Delete the pull tasks that no deploy waits for. A pull in progress continues on its node."""
+    for task in list_leftover_pull_tasks(tx, stack):
+        tx.tasks.remove(task.id)
+
+
+def assess_pulls(
+    view: View | Transaction, revision: StackRevision, now_ns: int
+) -> dict[str, tuple[ServiceState, str, int]]:
+    """Return the state, message and wake time of each service whose image has not arrived."""
+    tasks = {
+        (task.service_name, task.node_id): task
+        for task in view.tasks.by(pull=revision.stack)
+        if task.pull_for == revision.id and may_keep_tasks(view.nodes.get(task.node_id))
+    }
+    patience_ns = min(SLOW_NODE_NS, revision.deadline_ns // 2)
+    verdicts = {}
+    for pull, name in _with_task_names(revision.pulls):
+        own = [tasks[name, node_id] for node_id in pull.node_ids if (name, node_id) in tasks]
+        pulled = [task for task in own if task.status.State is TaskState.READY]
+        refused = [task for task in own if task.status.State is TaskState.REJECTED]
+        busy = [task for task in own if task.status.State < TaskState.READY]
+        due_ns = min((task.meta.updated_ns + patience_ns for task in pulled), default=0)
+        # An image that was built or loaded may be on some nodes only, and the tasks end up there.
+        if refused and (pull.needs_all or not (pulled or busy)):
+            cause = f"{_name_nodes(view, refused)}: {refused[0].status.Err}"
+            verdicts[pull.service] = (
+                ServiceState.FAILED,
+                f"cannot pull its image on {cause}",
+                0,
+            )
+        elif busy and not 0 < due_ns <= now_ns:
+            message = f"its image is being pulled on {_name_nodes(view, busy)}"
+            verdicts[pull.service] = ServiceState.STARTING, message, due_ns
+    return verdicts
+
+
+def _with_task_names(pulls: Iterable[ImagePull]) -> Iterator[tuple[ImagePull, str]]:
+    """Yield each pull with the name of its tasks, which is that of the first equal pull."""
+    names: dict[ImagePull, str] = {}
+    for pull in pulls:
+        key = replace(pull, service="", node_ids=(), needs_all=False)
+        yield pull, names.setdefault(key, pull.task_name)
+
+
+def _name_nodes(view: View | Transaction, tasks: Sequence[Task]) -> str:
+    first = view.nodes.require(tasks[0].node_id).display_name
+    return first if len(tasks) == 1 else f"{first} and {len(tasks) - 1} more"

@@ -1,0 +1,283 @@
+"""Spread the writes of a deploy over its steps, and make the writes of each step in its turn.
+
+The request writes the whole stack as a trial, which makes all checks and finds the changes. If the
+deploy has several steps, the trial is undone, and the revision keeps each step's part of the
+request. That part holds the data of a changed secret until the step stores it as a version.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+
+from msgspec.structs import replace
+
+from api.types.assignments import Confinement
+from api.types.stacks import (
+    DeployPhase,
+    PlannedPhase,
+    StackDefaults,
+    StackDeployRequest,
+    StackSpec,
+)
+from api.types.tasks import RestartCondition
+from manager.core.objects.service import Service
+from manager.core.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
+from manager.core.orchestrator.defaults import restart_policy
+from manager.core.store.additions import FIELDS
+from manager.core.store.query import Rows
+from manager.core.store.transaction import Transaction
+from manager.secrets.core.history import T, get_current_since_ns
+from manager.secrets.core.names import get_original_name
+from manager.stacks.apply import write_objects
+from manager.stacks.changeset import Changeset
+from manager.stacks.contents import get_kind
+from manager.stacks.core.members import list_services, take_snapshot
+from manager.stacks.core.phases import DependencyGraph, build_graph, order_steps
+from manager.stacks.core.pulls import plan_pulls
+from manager.stacks.core.slots import count_wanted_tasks
+from manager.stacks.credentials import with_deployed_secrets
+from manager.trust.core.checks import get_image, record_check
+
+_ObjectKey = tuple[str, str]
+"""The kind and the name of an object."""
+
+
+def divide_into_steps(
+    changeset: Changeset, request: StackDeployRequest, baseline: StackSnapshot
+) -> list[PlannedPhase]:
+    """Give a changeset its steps, undo the writes that must wait, and describe the phases.
+
+    Call this last in the savepoint in which `apply_spec` has written and returned the request.
+    """
+    tx = changeset.tx
+    if changeset.faults:
+        return []
+    services = {service.spec.Name: service for service in list_services(tx, changeset.stack)}
+    names = [c.Name for c in changeset.changes if c.Kind == "service" and c.Action != "remove"]
+    changed = {name: services[name] for name in names}
+    graph = build_graph(changeset.stack, [service.spec for service in services.values()])
+    if tx.schema < FIELDS[StackRevision]["next_steps"]:
+        return _describe(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
+    steps = order_steps(graph, changed)
+    if not baseline.services:
+        # There is no release to protect, and the dependencies themselves order the tasks.
+        changeset.steps = steps if len(steps) > 1 else []
+        return _describe(tx, steps, changed)
+    pulls = _plan_image_step(changeset, changed.values(), baseline)
+    phases = _describe(tx, [*pulls, *steps], changed)
+    if pulls or len(steps) > 1:
+        early = _list_early_services(graph, changed, baseline)
+        steps = _add_writes(changeset, request, steps, changed, early)
+        changeset.target = take_snapshot(tx, changeset.stack, without_ids=changeset.pruned_ids)
+        _undo_changes(changeset, request, services.keys() - changed.keys())
+        changeset.steps = [*pulls, *(_with_versions(tx, step) for step in steps)]
+    return phases
+
+
+def write_step(
+    tx: Transaction, revision: StackRevision, admit: Callable[[], None] = lambda: None
+) -> tuple[StackRevision, list[str]]:
+    """Make the writes of the revision's current step, all or none; return it and their faults."""
+    step = revision.step
+    if step is None or step.writes is None:
+        return revision, []
+    changeset = Changeset(tx, revision.stack, revision.author)
+    before = take_snapshot(tx, revision.stack, uses_stable_side=True)
+    with changeset.attempt("phase", step.phase):
+        write_objects(changeset, _without_rotated(changeset, step.writes, revision.meta.created_ns))
+        _mark_services(tx, revision, step, changeset.watched)
+        if changeset.faults:
+            tx.undo()
+        admit()
+    revision = replace(revision, step=DeployStep(step.phase, step.services))
+    if changeset.faults:
+        return revision, changeset.faults
+    revision = _with_changes(revision, changeset, before)
+    keeps_secrets = step.writes.RestoreSecrets is False
+    return with_deployed_secrets(tx, revision) if keeps_secrets else revision, []
+
+
+def rehearse_steps(tx: Transaction, revision: StackRevision) -> list[str]:
+    """Write all steps of a new revision in their order, for a plan; return the first faults."""
+    if not revision.has_pending_writes:
+        return []
+    while revision.next_steps:
+        revision, faults = write_step(tx, revision.in_next_step())
+        if faults:
+            return [f"{fault} (before the later phases: use two deploys)" for fault in faults]
+    tx.stack_revisions.update(revision)
+    return []
+
+
+def _plan_image_step(
+    changeset: Changeset, services: Iterable[Service], baseline: StackSnapshot
+) -> list[DeployStep]:
+    if changeset.defaults is StackDefaults.V0_3:
+        return []
+    old_images = {name: get_image(saved.spec) for name, saved in baseline.services.items()}
+    new = [s for s in services if get_image(s.spec) != old_images.get(s.spec.Name)]
+    pulls = plan_pulls(changeset.tx, new)
+    step = DeployStep(DeployPhase.IMAGES, [pull.service for pull in pulls], pulls=pulls)
+    return [step] if pulls else []
+
+
+def _list_early_services(
+    graph: DependencyGraph, changed: dict[str, Service], baseline: StackSnapshot
+) -> set[str]:
+    """Return the new services that a gate may need without saying so: it retries until they run."""
+    gates = graph.gates.intersection(changed)
+    policies = (restart_policy(changed[name].spec.TaskTemplate) for name in gates)
+    if all(policy.condition is RestartCondition.NONE for policy in policies):
+        return set()
+    new = changed.keys() - baseline.services.keys() - gates
+    return {name for name in new if graph.list_needed([name]).intersection(changed) <= new - gates}
+
+
+def _add_writes(
+    changeset: Changeset,
+    request: StackDeployRequest,
+    steps: Sequence[DeployStep],
+    changed: dict[str, Service],
+    early: Collection[str],
+) -> list[DeployStep]:
+    """Give each changed object to the first step whose services use it, or else to the last."""
+    unwritten = {(c.Kind, c.Name) for c in changeset.changes if c.Action != "remove"}
+    result = []
+    for step in steps:
+        services = [changed[name] for name in {*step.services, *early}]
+        keys = unwritten if step is steps[-1] else unwritten & _list_used(changeset.tx, services)
+        checks = {
+            name: changed[name].image_checks[-1]
+            for kind, name in keys
+            if kind == "service" and changed[name].image_checks
+        }
+        result.append(replace(step, writes=_select(request, keys), image_checks=checks))
+        unwritten = unwritten - keys
+    return result
+
+
+def _list_used(tx: Transaction, services: Iterable[Service]) -> set[_ObjectKey]:
+    """Return these services, with their networks, secrets and configs."""
+    from manager.access.admission.core import references  # noqa: PLC0415 - loads the whole policy
+
+    keys = set()
+    for spec in (service.spec for service in services):
+        keys.add(("service", spec.Name))
+        for content in references.iter_contents(tx, spec):
+            keys.add((get_kind(content).table.kind, get_original_name(content)))
+        for attachment in (*spec.TaskTemplate.Networks, *spec.Networks):
+            if network := tx.networks.get(attachment.Target):
+                keys.add(("network", network.spec.Name))
+    return keys
+
+
+def _select(request: StackDeployRequest, keys: Collection[_ObjectKey]) -> StackDeployRequest:
+    """Return a request with only these objects."""
+    spec = request.Spec
+    part = StackSpec(
+        Name=spec.Name,
+        Services=[service for service in spec.Services if ("service", service.Name) in keys],
+        Networks=[network for network in spec.Networks if ("network", network.Name) in keys],
+        Secrets=[secret for secret in spec.Secrets if ("secret", secret.Name) in keys],
+        Configs=[config for config in spec.Configs if ("config", config.Name) in keys],
+    )
+    auth = {
+        name: value for name, value in request.RegistryAuth.items() if ("service", name) in keys
+    }
+    return replace(request, Spec=part, RegistryAuth=auth)
+
+
+def _undo_changes(
+    changeset: Changeset, request: StackDeployRequest, unchanged: Iterable[str]
+) -> None:
+    """Undo the trial. Unchanged services still get their new credentials, and may be watched."""
+    changeset.tx.undo()
+    rest = Changeset(changeset.tx, changeset.stack, changeset.author, changeset.monitor)
+    write_objects(rest, _select(request, {("service", name) for name in unchanged}))
+    changeset.faults += rest.faults
+    changeset.watched, changeset.created_ids = rest.watched, []
+
+
+def _with_versions(tx: Transaction, step: DeployStep) -> DeployStep:
+    """Note the present version of each service that a step writes, to detect other commands."""
+    assert step.writes is not None
+    stored = {spec.Name: tx.services.find(name=spec.Name) for spec in step.writes.Spec.Services}
+    pending = [
+        WatchedService("", name, 0) if s is None else WatchedService(s.id, name, s.spec_version)
+        for name, s in stored.items()
+    ]
+    return replace(step, pending=pending)
+
+
+def _describe(
+    tx: Transaction, steps: Iterable[DeployStep], changed: dict[str, Service]
+) -> list[PlannedPhase]:
+    jobs = {name for name, s in changed.items() if s.job is not None and count_wanted_tasks(tx, s)}
+    return [
+        PlannedPhase(
+            Phase=step.phase,
+            Services=sorted(step.services),
+            Jobs=[] if step.pulls else sorted(jobs.intersection(step.services)),
+            Images=sorted({pull.image for pull in step.pulls}),
+        )
+        for step in steps
+        if step.services
+    ]
+
+
+def _without_rotated(
+    changeset: Changeset, request: StackDeployRequest, since_ns: int
+) -> StackDeployRequest:
+    """Leave out the secrets and configs that were rotated after the deploy's request."""
+
+    def is_rotated(rows: Rows[T], name: str) -> bool:
+        current = rows.find(name=name)
+        return (
+            current is not None
+            and changeset.owns(current.spec.Labels)
+            and get_current_since_ns(current) > since_ns
+        )
+
+    tx, spec = changeset.tx, request.Spec
+    secrets = [secret for secret in spec.Secrets if not is_rotated(tx.secrets, secret.Name)]
+    configs = [config for config in spec.Configs if not is_rotated(tx.configs, config.Name)]
+    return replace(request, Spec=replace(spec, Secrets=secrets, Configs=configs))
+
+
+def _mark_services(
+    tx: Transaction, revision: StackRevision, step: DeployStep, written: Iterable[WatchedService]
+) -> None:
+    """Store what only the request knew: the results for images, and its author's confinement."""
+    for watched in written:
+        if check := step.image_checks.get(watched.name):
+            record_check(tx, watched.id, check)
+        if revision.confinement is Confinement.STACK:
+            service = tx.services.require(watched.id)
+            tx.services.update(replace(service, confinement=revision.confinement))
+
+
+def _with_changes(
+    revision: StackRevision, changeset: Changeset, before: StackSnapshot
+) -> StackRevision:
+    """Return a revision that waits for a step's changes, and can undo them."""
+    tx, baseline = changeset.tx, revision.baseline
+    after = take_snapshot(tx, revision.stack, without_ids=revision.pruned_ids)
+    names = {watched.name for watched in changeset.watched}
+    replaced_ids = {c.id for c in before.contents} - {c.id for c in after.contents}
+    replaced_ids.difference_update(revision.pruned_ids)
+    old_services = {name: before.services[name] for name in names & before.services.keys()}
+    new_services = {name: after.services[name] for name in names}
+    return replace(
+        revision,
+        snapshot=replace(after, services=revision.snapshot.services | new_services),
+        baseline=replace(
+            baseline,
+            services=baseline.services | old_services,
+            contents=[
+                replace(content, replaced_ns=tx.now_ns) if content.id in replaced_ids else content
+                for content in baseline.contents
+            ],
+        ),
+        watched=[*revision.watched, *changeset.watched],
+        created_ids=[*revision.created_ids, *changeset.created_ids],
+    )
