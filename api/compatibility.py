@@ -339,6 +339,16 @@ CORRECTIONS: Final = (
         "goes one release further back, and fails if there is none",
     ),
     _for_all_levels(
+        "a new task of a service that writes to a named volume",
+        "goes to the least loaded node, and may be rebalanced",
+        "prefers the node that has the volume, and stays there",
+    ),
+    _for_all_levels(
+        "a service that has left its data on another node",
+        "is not reported",
+        "is a warning of `skep status`, so `--strict` exits with 1",
+    ),
+    _for_all_levels(
         "a change of autolock or of a node's role",
         "returns when it is stored",
         "returns when it has taken effect",

@@ -230,6 +230,9 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
     "api.types.logs": {
         "StackLogLine": classify("Time Service Task TaskID Node Stream", Text=LOGS, Error=MESSAGE),
     },
+    "api.types.drain_plans": {
+        "DrainMove": classify("ID Name From To Action", Reason=MESSAGE),
+    },
     "api.types.networks": {
         "PortBinding": classify("HostIp HostPort"),
         "EndpointIPAMConfig": classify("IPv4Address IPv6Address LinkLocalIPs"),
@@ -261,7 +264,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "NodeStatus": classify("State Addr", Message=MESSAGE),
         "ManagerStatus": classify("Reachability Addr"),
         "DrainTask": classify("ID Name", Reason=MESSAGE),
-        "DrainStatus": classify("State StartedAt Deadline EndedAt ForcedTasks", Message=MESSAGE),
+        "DrainStatus": classify("State StartedAt Deadline EndedAt ForcedTasks WaitingServices", Message=MESSAGE),
     },
     "api.types.objects": {
         "ClusterObject": classify("ID CreatedAt UpdatedAt"),

@@ -78,6 +78,7 @@ SKEP_OPERATIONS: Final = (
 
     Operation("NodeDrain", "POST /nodes/{id}/drain", "update", "node", LEADER),
     Operation("NodeDrainInspect", "GET /nodes/{id}/drain", "inspect", "node", MANAGER, reach=CLUSTER),
+    Operation("NodeDrainPlan", "GET /nodes/{id}/drain/plan", "inspect", "node", MANAGER, reach=CLUSTER),
     Operation("ContainerPortForward", "POST /containers/{id:path}/port-forward", "exec", "container", ANY_NODE, HIJACK, reach=TARGET),
 
     Operation("ServiceLogLines", "GET /services/{id}/log-lines", "logs", "service", MANAGER, STREAM, reach=TARGET),

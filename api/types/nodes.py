@@ -159,7 +159,8 @@ class DrainStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A node's last drain. State is a DrainState, or "" if the node is not drained.
 
     Tasks are still on the node. PendingTasks replace stopped tasks, but find no node. ForcedTasks
-    are the names of up to 100 tasks that the deadline stopped.
+    are the names of up to 100 tasks that the deadline stopped. WaitingServices are down until the
+    node returns, because it is the home of their volumes.
     """
 
     State: str = ""
@@ -170,6 +171,7 @@ class DrainStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Tasks: list[DrainTask] = field(default_factory=list)
     PendingTasks: list[DrainTask] = field(default_factory=list)
     ForcedTasks: list[str] = field(default_factory=list)
+    WaitingServices: list[str] = field(default_factory=list)
 
 
 class Node(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):

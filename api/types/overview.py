@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from msgspec import Struct
+from msgspec import Struct, field
+
+from api.types.hazards import Hazard
 
 
 class FindingLevel(StrEnum):
@@ -42,6 +44,7 @@ class Overview(Struct, frozen=True, kw_only=True):
 
     IsStale:  there is no leader, so the findings come from a state that may be outdated.
     Counts:   the number of findings of each level, including those beyond the lists' limit.
+    Hazards:  volumes that a drain or a lost node would separate from their services.
     """
 
     IsStale: bool
@@ -50,3 +53,4 @@ class Overview(Struct, frozen=True, kw_only=True):
     Counts: dict[FindingLevel, int]
     Problems: list[Finding]
     Changes: list[Finding]
+    Hazards: list[Hazard] = field(default_factory=list)

@@ -11,7 +11,8 @@ from client.command import Command
 from client.connection.api_client import connect
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
-from client.output.terminal import Color, colored
+from client.output.hazards import print_hazards
+from client.output.terminal import Color, colored, print_error
 
 _COLORS: Mapping[Level, Color] = {
     Level.ERROR: "red",
@@ -19,6 +20,7 @@ _COLORS: Mapping[Level, Color] = {
     Level.WAITING: "yellow",
     Level.PROGRESS: "green",
 }
+_MAX_HAZARDS = 5
 _LEVEL_WIDTH = max(map(len, Level))
 
 
@@ -31,6 +33,10 @@ def _show_status(args: argparse.Namespace) -> int:
     overview = connect(args).get("/cluster/overview", Overview)
     failing = (Level.ERROR, Level.WARNING) if args.strict else (Level.ERROR,)
     names = dict.fromkeys(_format_object(f) for f in overview.Problems if f.Level in failing)
+    if not args.quiet and not args.format:
+        print_hazards(overview.Hazards[:_MAX_HAZARDS])
+        if len(overview.Hazards) > _MAX_HAZARDS:
+            print_error("There are more hazards: see `skep status --format json`.")
     print_object(args, overview, names if args.quiet else _format_overview(overview))
     if names:
         return ExitCode.FAILED

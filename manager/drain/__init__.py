@@ -2,7 +2,8 @@
 
 `operations.py` starts a drain, and `loop.py` advances it through the states of `core/lifecycle.py`.
 The orchestrator moves the tasks (`core/moves.py`), in the order that `core/order.py` chooses, and
-within each service's budget (`core/budget.py`).
+within each service's budget (`core/budget.py`). `plan.py` foresees a drain, by running that same
+code on a draft of the state (`rehearsal.py`).
 
 Invariants:
 - A drain is stored in its node and each move in its tasks, so a new leader continues both.

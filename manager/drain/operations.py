@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from msgspec.structs import replace
-
 from api.errors import InvalidArgument
-from api.types.nodes import DrainRequest, DrainState, DrainStatus, NodeAvailability
+from api.types.nodes import DrainRequest, DrainStatus
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
-from manager.drain.core.lifecycle import start_drain
+from manager.drain.core.lifecycle import request_drain
 from manager.drain.core.status import describe_drain
 
 _MAX_DEADLINE_NS: Final = 7 * 24 * 3600 * 10**9
@@ -23,19 +21,12 @@ async def drain_node(env: ClusterEnv, ref: str, request: DrainRequest) -> DrainS
 
     Errors:  NoSuchNode, AmbiguousRef, InvalidArgument.
     """
-    if request.Deadline is not None and not 0 <= request.Deadline <= _MAX_DEADLINE_NS:
-        raise InvalidArgument("the deadline of a drain must be between 0 and 7 days from now")
+    check_request(request)
 
     def change(tx: Transaction) -> str:
         node = resolve(NODES, tx.nodes, ref)
-        drain = node.drain
-        if node.spec.Availability != NodeAvailability.DRAIN:
-            drain = replace(start_drain(tx.now_ns), waits_for_jobs=True)
-        if drain is not None and drain.state is DrainState.MOVING and request.Deadline is not None:
-            drain = replace(drain, deadline_ns=tx.now_ns + request.Deadline)
-        if drain != node.drain:
-            spec = replace(node.spec, Availability=NodeAvailability.DRAIN.value)
-            tx.nodes.update(replace(node, spec=spec, drain=drain))
+        if (drained := request_drain(node, request, tx.now_ns)) is not node:
+            tx.nodes.update(drained)
         return node.id
 
     return inspect_drain(env, await env.store.update(change))
@@ -45,3 +36,9 @@ def inspect_drain(env: ClusterEnv, ref: str) -> DrainStatus:
     """Return the status of a node's last drain. Errors: NoSuchNode, AmbiguousRef."""
     view = env.store.view()
     return describe_drain(view, resolve(NODES, view.nodes, ref))
+
+
+def check_request(request: DrainRequest) -> None:
+    """Reject a deadline that is out of range. Errors: InvalidArgument."""
+    if request.Deadline is not None and not 0 <= request.Deadline <= _MAX_DEADLINE_NS:
+        raise InvalidArgument("the deadline of a drain must be between 0 and 7 days from now")

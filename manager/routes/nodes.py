@@ -10,6 +10,7 @@ from starlette.responses import Response
 from api.http.bodies import EmptyResponse, JsonResponse
 from api.http.lists import PageResponse, describe_list, parse_page
 from api.http.openapi import describe
+from api.types.drain_plans import DrainPlan
 from api.types.nodes import ROLE_CHANGE_HEADER, DrainRequest, DrainStatus, Node, NodeSpec
 from manager.cluster.nodes.inspect import inspect_node
 from manager.cluster.nodes.list import list_nodes
@@ -19,6 +20,10 @@ from manager.drain.operations import drain_node, inspect_drain
 from manager.routes.arguments import Query, body
 from manager.routes.envs import Cluster
 from manager.routes.object_version import parse_object_version
+from process.lazy_imports import lazy_imports
+
+with lazy_imports():
+    from manager.drain import plan
 
 router = APIRouter()
 
@@ -64,3 +69,13 @@ async def post_drain(
 async def get_drain(ref: str, env: Cluster) -> JsonResponse:
     """Show a node's last drain, and the tasks that it waits for."""
     return JsonResponse(inspect_drain(env, ref))
+
+
+@router.get("/nodes/{ref}/drain/plan", openapi_extra=describe(DrainPlan))
+async def get_drain_plan(ref: str, env: Cluster, query: Query) -> JsonResponse:
+    """Show the hazards and moves of a drain. Each `with` names a node that is drained too.
+
+    `deadline` is in nanoseconds from now.
+    """
+    request = DrainRequest(Deadline=query.integer("deadline") if "deadline" in query else None)
+    return JsonResponse(await plan.plan_drain(env, [ref, *query.texts("with")], request))

@@ -38,6 +38,7 @@ from manager.core.store.errors import ChangeTooLarge
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.monitor import RolloutMonitor
+from manager.inventory.core.hazards import list_data_hazards
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.source_specs import complete_spec, move_options_to_labels
 from manager.stacks.apply import apply_snapshot, apply_spec
@@ -45,7 +46,7 @@ from manager.stacks.changeset import Changeset, describe_fault
 from manager.stacks.core.admission import check_deadline, check_stack_spec
 from manager.stacks.core.history import find_latest, find_matching, list_revisions
 from manager.stacks.core.machine import fail
-from manager.stacks.core.members import take_snapshot
+from manager.stacks.core.members import list_services, take_snapshot
 from manager.stacks.core.notes import check_notes, record_notes
 from manager.stacks.core.rollbacks import (
     ROLLBACK_SUMMARY,
@@ -349,7 +350,12 @@ def _forecast_changes(changeset: Changeset) -> list[StackChange]:
 def _try_scheduler(changeset: Changeset) -> dict[str, TaskForecast]:
     """Return the forecast for each changed service, and add a fault for tasks without a node."""
     tx = changeset.tx
-    forecasts = forecast_tasks(tx, [tx.services.require(w.id) for w in changeset.watched])
+    placed: list[Task] = []
+    services = [tx.services.require(watched.id) for watched in changeset.watched]
+    forecasts = forecast_tasks(tx, services, placed.append)
+    if changeset.defaults is StackDefaults.V0_3:  # later defaults give all data a home
+        kept = [s for s in list_services(tx, changeset.stack) if s.id not in changeset.pruned_ids]
+        changeset.hazards += list_data_hazards(tx, kept, placed)
     for name, forecast in forecasts.items():
         for reason, count in forecast.Unplaced.items():
             tasks = "1 task" if count == 1 else f"{count} tasks"

@@ -18,7 +18,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from api.types.cluster_volumes import PublishState
-from api.types.nodes import DrainState, NodeAvailability
+from api.types.nodes import DrainRequest, DrainState, NodeAvailability
 from api.types.tasks import UNHEALTHY, TaskState
 from manager.core.objects.node import Node, NodeDrain
 from manager.core.objects.task import Task
@@ -32,6 +32,19 @@ _MAX_FORCED_NAMES: Final = 100
 def start_drain(now_ns: int) -> NodeDrain:
     """Return a new drain with the default deadline."""
     return NodeDrain(started_ns=now_ns, deadline_ns=now_ns + DEFAULT_DEADLINE_NS)
+
+
+def request_drain(node: Node, request: DrainRequest, now_ns: int) -> Node:
+    """Return a node after `skep node drain`. For a running drain, only the deadline can change."""
+    drain = node.drain
+    if node.spec.Availability != NodeAvailability.DRAIN:
+        drain = replace(start_drain(now_ns), waits_for_jobs=True)
+    if drain is not None and drain.state is DrainState.MOVING and request.Deadline is not None:
+        drain = replace(drain, deadline_ns=now_ns + request.Deadline)
+    if drain == node.drain:
+        return node
+    spec = replace(node.spec, Availability=NodeAvailability.DRAIN.value)
+    return replace(node, spec=spec, drain=drain)
 
 
 def follow_availability(node: Node, availability: str, now_ns: int) -> NodeDrain | None:

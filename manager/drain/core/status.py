@@ -6,7 +6,9 @@ from msgspec.structs import replace
 
 from api.compatibility import DRAIN_ORDER
 from api.types.nodes import DrainState, DrainStatus, DrainTask, NodeAvailability
-from api.types.tasks import TaskState
+from api.types.tasks import TaskState, TaskStatus
+from manager.claims.core.labels import is_stateful_task
+from manager.claims.core.placement import pin_to_claim
 from manager.core.compatibility import is_withheld
 from manager.core.objects.node import Node, NodeDrain
 from manager.core.objects.task import Task
@@ -47,6 +49,7 @@ def describe_drain(view: View, node: Node) -> DrainStatus:
         status,
         Message=_summarize(view, node, waiting),
         Tasks=waiting,
+        WaitingServices=_list_waiting_services(view, node, tasks),
         PendingTasks=[
             _to_drain_task(task, task.status.Err) for task in _list_unplaced(view, node, tasks)
         ],
@@ -123,6 +126,26 @@ def _describe_replacement(view: View, task: Task) -> str:
         error = task.status.Err or "it exited"
         return f"its replacement{place} failed, and is tried again: {error}"
     return f"waits for its replacement{place}: {task.status.Err or task.status.State.value}"
+
+
+def _list_waiting_services(view: View, node: Node, tasks: list[Task]) -> list[str]:
+    """Return the services whose new tasks wait for the home of their volumes on this node.
+
+    Those with the label `skep.stateful` are left out: in release 0.3.0, their drain is a success.
+    """
+    slots = {slot_key(task.service_id, task.slot) for task in tasks if task.slot}
+    pending = TaskStatus(State=TaskState.PENDING)  # also before it has its addresses
+    return sorted(
+        {
+            task.service_name
+            for key in slots
+            for task in view.tasks.by(slot=key)
+            if not task.node_id
+            and task.desired_state <= TaskState.COMPLETE
+            and not is_stateful_task(task)
+            and pin_to_claim(view, replace(task, status=pending)).node_id == node.id
+        }
+    )
 
 
 def _list_unplaced(view: View, node: Node, tasks: list[Task]) -> list[Task]:

@@ -19,6 +19,7 @@ from manager.core.store.query import View
 from manager.core.task_summaries import TaskSummaries
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.identity.core.status import check_signing_keys
+from manager.inventory.core.findings import check_left_data, list_cluster_risks
 from manager.overload.core.findings import check_evictions, check_overload
 from manager.overview.core.cluster import (
     Voter,
@@ -72,6 +73,7 @@ def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
         Counts=counts,
         Problems=findings[:problem_count][:MAX_FINDINGS],
         Changes=findings[problem_count:][:MAX_FINDINGS],
+        Hazards=list_cluster_risks(view)[:MAX_FINDINGS],
     )
 
 
@@ -103,6 +105,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
                 yield from summaries.compute("credentials", service, check_credentials)
             yield from check_socket(view, service)
             yield from check_update(view, service, now_ns)
+    yield from check_left_data(view)
     yield from check_expiries(view, now_ns)
     yield from check_synced_secrets(view)
     yield from check_unstable_secrets(view, now_ns)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from itertools import count, islice
+from itertools import chain, count, islice
 from typing import Final
 
 from msgspec import Struct
@@ -53,14 +53,17 @@ class _Turnover(Struct, frozen=True, kw_only=True):
     overlap: int
 
 
-def forecast_tasks(tx: Transaction, services: Iterable[Service]) -> dict[str, TaskForecast]:
+def forecast_tasks(
+    tx: Transaction, services: Iterable[Service], on_placed: Callable[[Task], None] = lambda _: None
+) -> dict[str, TaskForecast]:
     """Return the forecast for each changed service, by name.
 
     The trial is optimistic: it reports only tasks that find no node even after the tasks that they
-    replace have stopped, and the jobs have completed.
+    replace have stopped, and the jobs have completed. `on_placed` receives the other new tasks,
+    each with its node.
     """
     turnovers = [_compute_turnover(tx, service) for service in services]
-    unplaced = _run_trial(tx, turnovers) if any(t.new for t in turnovers) else {}
+    unplaced = _run_trial(_Trial(tx, on_placed), turnovers) if any(t.new for t in turnovers) else {}
     return {
         t.service.spec.Name: replace(t.forecast, Unplaced=dict(unplaced.get(t.service.id, {})))
         for t in turnovers
@@ -168,9 +171,8 @@ def _build_pending_task(tx: Transaction, service: Service, key: SlotKey) -> Task
     return replace(task, endpoint=endpoint, status=TaskStatus(State=TaskState.PENDING))
 
 
-def _run_trial(tx: Transaction, turnovers: Sequence[_Turnover]) -> dict[str, Counter[str]]:
+def _run_trial(trial: _Trial, turnovers: Sequence[_Turnover]) -> dict[str, Counter[str]]:
     """Return the numbers of unplaced tasks, by service id and reason."""
-    trial = _Trial(tx)
     jobs = [t for t in turnovers if t.service.job is not None]
     services = [t for t in turnovers if t.service.job is None]
     trial.release(task for t in turnovers if not t.overlap for task in t.old)
@@ -187,7 +189,8 @@ def _run_trial(tx: Transaction, turnovers: Sequence[_Turnover]) -> dict[str, Cou
 class _Trial:
     """A scheduler that knows the cluster's nodes and running tasks, and commits nothing."""
 
-    def __init__(self, tx: Transaction) -> None:
+    def __init__(self, tx: Transaction, on_placed: Callable[[Task], None]) -> None:
+        self._on_placed = on_placed
         self.unplaced: dict[str, Counter[str]] = {}
         self._tx = tx
         self._scheduler = Scheduler(
@@ -211,12 +214,12 @@ class _Trial:
         by_id = {task.id: task for task in tasks}
         for task in by_id.values():
             self._scheduler.set_task(pin_to_claim(self._tx, task), self._tx.now_ns)
-        reasons = {
-            decision.task_id: decision.reason
-            for decisions in self._scheduler.schedule(self._tx.now_ns)
-            for decision in decisions
-            if isinstance(decision, Unschedulable)
-        }
+        reasons = {}
+        for decision in chain.from_iterable(self._scheduler.schedule(self._tx.now_ns)):
+            if isinstance(decision, Unschedulable):
+                reasons[decision.task_id] = decision.reason
+            else:
+                self._on_placed(replace(by_id[decision.task_id], node_id=decision.node_id))
         service_ids = {task.service_id for task in by_id.values()}
         for service_id, error in self._scheduler.pop_errors().items():
             if service_id in service_ids and not isinstance(error, SkepError):

@@ -89,7 +89,8 @@ def test_drain_of_single_replicas_fails_no_request(cluster, manager):
     create_service(
         manager, "db", "--label=skep.stateful=true", "--mount=src=data,dst=/data", *SLEEP
     )
-    for name in ("web", "site", "logs", "db"):
+    create_service(manager, "files", "--mount=src=uploads,dst=/data", *SLEEP)
+    for name in ("web", "site", "logs", "db", "files"):
         wait_for_tasks(manager, name, 1)
     manager.skep("node", "activate", "host0", "host1")
     shell.run(manager, example("maintenance.md", "budget"))
@@ -97,6 +98,11 @@ def test_drain_of_single_replicas_fails_no_request(cluster, manager):
     for host in cluster[1:]:
         wait_until_routed(netns, host.address, 8081, "1")
         wait_for_port(manager, host.address, 8080)
+
+    plan = shell.run(manager, example("maintenance.md", "plan"))
+    assert "with an empty volume uploads: its data stays on host2" in plan
+    assert "db.1 will be down: it waits for the volume data on host2" in plan
+    assert manager.get("/nodes/host2")["Spec"]["Availability"] == "active"
 
     with ExitStack() as stack:
         loads = [
@@ -109,9 +115,20 @@ def test_drain_of_single_replicas_fails_no_request(cluster, manager):
     assert all(load.sent for load in loads)
     assert "host2: drained; the node has no tasks" in output
     assert "db.1 is not running: " in output
+    assert "with an empty volume uploads: its data stays on host2" in output
     assert drained.docker("ps", "-q").stdout == ""
     shell.run(manager, example("maintenance.md", "activate"))
     assert wait_for_tasks(manager, "db", 1)[0]["NodeID"] == drained.info()["NodeID"]
+
+    def has_left_data():
+        problems = manager.get("/cluster/overview")["Problems"]
+        return ("files", "data-left-behind") in [(p["Name"], p["Reason"]) for p in problems]
+
+    wait_until(has_left_data, "the warning of the volume that stayed behind")
+    # Only the node's report can tell the managers that the volume is gone.
+    drained.docker("container", "prune", "--force")
+    drained.docker("volume", "rm", "uploads")
+    wait_until(lambda: not has_left_data(), "the end of the warning", 60)
 
 
 def test_drain_that_a_budget_holds_is_explained_awaited_and_forced(cluster, manager):

@@ -18,7 +18,14 @@ from api.access.table import OPERATIONS
 from api.types.containers import ContainerTopResponse, Health, HealthcheckResult
 from api.types.tasks import TaskStatus
 
-MODULES_WITHOUT_RESPONSES = {"assignments", "connections", "gateway", "overlay", "usage"}
+MODULES_WITHOUT_RESPONSES = {
+    "assignments",
+    "connections",
+    "gateway",
+    "node_volumes",
+    "overlay",
+    "usage",
+}
 """The messages between Skep's processes."""
 MODULES_FOR_ADMINISTRATORS = {"identity", "plugins"}
 TYPES_OUTSIDE_RESPONSES = {

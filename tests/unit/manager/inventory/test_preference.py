@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.tasks import PlacementPreference, SpreadOver
-from tests.stateful.cluster import NODES, Cluster
+from tests.stateful.cluster import NODES
 from tests.stateful.specs import with_container
 from tests.unit.manager.core.orchestrator.world import replicas, spec
 from tests.unit.manager.inventory.world import (
@@ -21,13 +21,6 @@ from tests.unit.manager.inventory.world import (
     with_placement,
     with_volume,
 )
-
-
-@pytest.fixture
-def cluster():
-    cluster = Cluster()
-    yield cluster
-    cluster.close()
 
 
 def crowd(cluster, node_id):

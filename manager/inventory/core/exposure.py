@@ -1,0 +1,98 @@
+"""Decide which volumes of a service are exposed: local, and not tied to a node by a claim."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+
+from api.engineless import has_engine
+from api.types.node_volumes import VolumeStorage
+from api.types.nodes import NodeAvailability
+from api.types.tasks import TaskState
+from manager.access.core.nodes import may_run_on
+from manager.access.core.placement import find_scope
+from manager.claims.core.labels import is_stateful
+from manager.core.objects.node import Node
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.global_ import meets_constraints
+from manager.core.orchestrator.replicated import get_replicas
+from manager.core.orchestrator.slots import is_global
+from manager.core.store.query import View
+from manager.core.store.tables import slot_key
+from manager.core.store.transaction import Transaction
+from manager.inventory.core.locations import VolumeCopy
+from manager.inventory.core.mounts import VolumeMount, list_service_mounts
+from manager.inventory.core.preference import locate_slot_copies
+
+
+def list_exposed_mounts(
+    state: View | Transaction, service: Service, slot: int = 1
+) -> list[VolumeMount]:
+    """Return a slot's mounts of local volumes that have no home, and are no cache."""
+    if service.is_removed or is_global(service) or is_stateful(service.spec):
+        return []
+    return [
+        mount
+        for mount in list_service_mounts(service, slot)
+        if mount.storage is VolumeStorage.LOCAL and _is_local_on_nodes(state, mount.name)
+    ]
+
+
+def list_exposed_volumes(state: View | Transaction, service: Service, slot: int = 1) -> list[str]:
+    """Return the names of the exposed volumes that a slot writes to."""
+    mounts = list_exposed_mounts(state, service, slot)
+    return [*dict.fromkeys(mount.name for mount in mounts if mount.is_writable)]
+
+
+def list_own_copies(
+    state: View | Transaction, service: Service, slot: int, name: str
+) -> list[VolumeCopy]:
+    """Return the copies of a volume that hold a slot's data, the last used first.
+
+    If several slots have this volume's name, only the slot's tasks can tell which are its own.
+    """
+    tasks = state.tasks.by(slot=slot_key(service.id, slot))
+    has_one_user = get_replicas(service.spec) <= 1 or all(
+        mount.name != name for mount in list_service_mounts(service, slot + 1)
+    )
+    return [
+        copy
+        for copy in locate_slot_copies(state, name, tasks)
+        if copy.is_local and (copy.used_ns or (has_one_user and copy.is_reported))
+    ]
+
+
+def find_only_node(state: View | Transaction, service: Service) -> str | None:
+    """Return the only node that a service can get, "" if there is none, None if it has a choice."""
+    nodes = [*islice(_iter_eligible_nodes(state, service), 2)]
+    return None if len(nodes) > 1 else "".join(node.id for node in nodes)
+
+
+def is_live(task: Task) -> bool:
+    """Return whether a task has a node, and runs there or is about to."""
+    return bool(task.node_id) and task.desired_state <= TaskState.COMPLETE and not task.ended_ns
+
+
+def get_node_name(state: View | Transaction, node_id: str) -> str:
+    """Return a node's name for messages."""
+    node = state.nodes.get(node_id)
+    return node_id if node is None else node.display_name
+
+
+def _iter_eligible_nodes(state: View | Transaction, service: Service) -> Iterator[Node]:
+    scope = find_scope(state, service)
+    for node in state.nodes.scan():
+        if (
+            node.spec.Availability != NodeAvailability.DRAIN
+            and has_engine(node.description)
+            and meets_constraints(service, node)
+            and (scope is None or may_run_on(scope, node))
+        ):
+            yield node
+
+
+def _is_local_on_nodes(state: View | Transaction, name: str) -> bool:
+    """Return false for a volume that was created by hand on shared storage, or with a plugin."""
+    volume = state.unfiltered.node_volumes.find(volume=name)
+    return volume is None or volume.storage == VolumeStorage.LOCAL

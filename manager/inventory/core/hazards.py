@@ -1,0 +1,187 @@
+"""Describe the data that services without a home have left behind, will leave, or may leave."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from api.types.hazards import Hazard, HazardKind
+from manager.core.objects.owners import get_owner
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.replicated import get_replicas
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.inventory.core.exposure import (
+    find_only_node,
+    get_node_name,
+    is_live,
+    list_exposed_mounts,
+    list_exposed_volumes,
+    list_own_copies,
+)
+from manager.inventory.core.locations import has_volume, locate_used_copies
+from manager.inventory.core.mounts import list_task_mounts
+from manager.overview.core.finding import join_names
+
+_HOMES_SCHEMA: Final = 4
+
+
+def list_data_hazards(
+    state: View | Transaction, services: Sequence[Service], placed: Iterable[Task] = ()
+) -> list[Hazard]:
+    """Return the hazards of some services' volumes, the certain ones first.
+
+    placed:  new tasks, each with the node that the scheduler would give it.
+    """
+    hazards = [*foresee_moves(state, placed)]
+    hazards += filter(None, (find_left_data(state, service) for service in services))
+    named = {hazard.Object for hazard in hazards}
+    unnamed = (service for service in services if f"service {service.spec.Name}" not in named)
+    risks = filter(None, (_describe_risk(state, service) for service in unnamed))
+    return [*hazards, *_iter_splits(state, services), *risks]
+
+
+def list_risks(state: View | Transaction, services: Sequence[Service]) -> list[Hazard]:
+    """Return only the hazards that a later drain, failure or deploy would turn into harm."""
+    risks = filter(None, (_describe_risk(state, service) for service in services))
+    return [*_iter_splits(state, services), *risks]
+
+
+def foresee_moves(state: View | Transaction, placed: Iterable[Task]) -> Iterator[Hazard]:
+    """Yield a hazard for each service with a new task that is placed away from its data."""
+    moves: dict[str, list[tuple[Task, str, str]]] = {}
+    for task in placed:
+        service = state.services.require(task.service_id)
+        for name in list_exposed_volumes(state, service, task.api_slot):
+            copies = list_own_copies(state, service, task.slot, name)
+            if copies and copies[0].node_id != task.node_id:
+                moves.setdefault(service.id, []).append((task, name, copies[0].node_id))
+    for service_id, moved in moves.items():
+        task, _, old_node_id = min(moved, key=lambda move: move[0].slot)
+        names = [name for other, name, _ in moved if other is task]
+        has_copy = any(has_volume(state, task.node_id, name) for name in names)
+        volume = "another copy of the volume" if has_copy else "an empty volume"
+        message = (
+            f"{task.slot_name} will start on {get_node_name(state, task.node_id)} with {volume} "
+            f"{join_names(names)}: its data stays on {get_node_name(state, old_node_id)}"
+        )
+        if other_count := len({other.slot for other, _, _ in moved}) - 1:
+            message += f", and {other_count} more of its tasks will leave theirs"
+        yield build_hazard(state, state.services.require(service_id), message, old_node_id)
+
+
+def foresee_idle_moves(state: View | Transaction, ended: Iterable[Task]) -> Iterator[Hazard]:
+    """Yield a hazard for each job or stopped service whose data is on one of the drained nodes.
+
+    ended:  the tasks of these nodes.
+    """
+    by_service = {task.service_id: task for task in ended if task.ended_ns}
+    for service_id, task in by_service.items():
+        service = state.services.get(service_id)
+        names = list_exposed_volumes(state, service, task.api_slot) if service else []
+        if service is None or not names or any(map(is_live, state.tasks.by(service=service_id))):
+            continue
+        copies = list_own_copies(state, service, task.slot, names[0])
+        if copies and copies[0].node_id == task.node_id and find_only_node(state, service) != "":
+            message = (
+                f"its next task will start on another node, with an empty volume {names[0]}: its "
+                f"data stays on {get_node_name(state, task.node_id)}"
+            )
+            yield build_hazard(state, service, message, task.node_id)
+
+
+def find_left_data(state: View | Transaction, service: Service) -> Hazard | None:
+    """Return a hazard if a running task's slot has data on another node that nothing uses."""
+    if not list_exposed_volumes(state, service):
+        return None
+    running = (task for task in state.tasks.by(service=service.id) if is_live(task))
+    for task in sorted((task for task in running if task.running_ns), key=lambda task: task.slot):
+        for name in list_exposed_volumes(state, service, task.api_slot):
+            left = [
+                get_node_name(state, copy.node_id)
+                for copy in list_own_copies(state, service, task.slot, name)
+                if copy.node_id != task.node_id and not _is_in_use(state, copy.node_id, name, task)
+            ]
+            if left:
+                here = get_node_name(state, task.node_id)
+                return Hazard(
+                    Kind=HazardKind.DATA,
+                    Object=f"service {service.spec.Name}",
+                    Message=f"data was left behind: {task.slot_name} runs on {here}, and another "
+                    f"copy of its volume {name} stays on {join_names(left)}",
+                    Remedy=f"`{format_adoption(service, left[0])}` returns to that copy; or "
+                    f"remove it there with `docker volume rm {name}`",
+                )
+    return None
+
+
+def build_hazard(
+    state: View | Transaction, service: Service, message: str, node_id: str = ""
+) -> Hazard:
+    """Return a hazard of a service's data, with the ways to keep the service on the data's node."""
+    node_name = get_node_name(state, node_id) if node_id else ""
+    if state.schema < _HOMES_SCHEMA:
+        remedy = f"add the constraint `node.hostname=={node_name or 'NODE'}`"
+    else:
+        remedy = f"keep the service with its data: `{format_adoption(service, node_name)}`"
+        if get_owner(service):
+            remedy += ", or deploy its stack with `--defaults 0.4.0`"
+    return Hazard(
+        Kind=HazardKind.DATA, Object=f"service {service.spec.Name}", Message=message, Remedy=remedy
+    )
+
+
+def format_adoption(service: Service, node_name: str = "") -> str:
+    """Return the command that gives a service's volumes a home."""
+    return f"skep claim adopt {service.spec.Name} {node_name}".rstrip()
+
+
+def _is_in_use(state: View | Transaction, node_id: str, name: str, task: Task) -> bool:
+    """Return whether a copy is that of another service, or of a task that has not stopped."""
+    return any(
+        (other.service_id != task.service_id or not other.ended_ns)
+        and any(mount.name == name for mount in list_task_mounts(other))
+        for other in state.unfiltered.tasks.by(node=node_id)
+    )
+
+
+def _describe_risk(state: View | Transaction, service: Service) -> Hazard | None:
+    names = list_exposed_volumes(state, service)
+    if not names or find_only_node(state, service) is not None:
+        return None
+    message = f"nothing ties it to the node of its volume {join_names(names)}: "
+    if get_replicas(service.spec) > 1 and names == list_exposed_volumes(state, service, 2):
+        message += "its replicas have a separate copy on each of their nodes"
+    else:
+        message += "after a drain or the loss of that node, it starts with an empty volume"
+    return build_hazard(state, service, message)
+
+
+def _iter_splits(state: View | Transaction, services: Iterable[Service]) -> Iterator[Hazard]:
+    """Yield a hazard for each volume that several services mount, unless they stay on one node."""
+    users: dict[str, dict[str, Service]] = {}
+    writers: dict[str, Service] = {}
+    for service in services:
+        for mount in list_exposed_mounts(state, service):
+            users.setdefault(mount.name, {})[service.spec.Name] = service
+            if mount.is_writable:
+                writers.setdefault(mount.name, service)
+    for name, writer in writers.items():
+        sharing = users[name]
+        only_nodes = (
+            {find_only_node(state, s) for s in sharing.values()} if len(sharing) > 1 else ()
+        )
+        if None in only_nodes or len(only_nodes) > 1:
+            message = _describe_split(state, name, [*sharing.values()])
+            yield build_hazard(state, writer, message)
+
+
+def _describe_split(state: View | Transaction, name: str, services: Sequence[Service]) -> str:
+    tasks = (task for s in services for task in state.tasks.by(service=s.id) if is_live(task))
+    nodes = [get_node_name(state, copy.node_id) for copy in locate_used_copies(state, name, tasks)]
+    where = f"run on {join_names(nodes)}" if len(nodes) > 1 else "may run on different nodes"
+    return (
+        f"{join_names([service.spec.Name for service in services])} share the volume {name}, "
+        f"but {where}: each node has its own copy"
+    )
