@@ -70,6 +70,10 @@ install_postgresql() {
     conda_install "$PWD/env" postgresql=18.6
 }
 
+install_redis() {
+    conda_install "$PWD/env" redis-server=8.8.0
+}
+
 install_cosign() {
     conda_install "$PWD/env" cosign=3.0.4
 }

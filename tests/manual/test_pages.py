@@ -28,6 +28,11 @@ def test_every_block_is_an_example_or_has_a_reason(page: str) -> None:
     assert 2 * len(blocks) == len(re.findall(r"^ *```", PAGES[page].read_text(), re.MULTILINE))
 
 
+@pytest.mark.parametrize("page", PAGES)
+def test_page_has_no_markers_of_a_merge_conflict(page: str) -> None:
+    assert re.findall(r"^(?:<{7}|>{7}) .*", PAGES[page].read_text(), re.MULTILINE) == []
+
+
 def test_every_example_is_used_by_a_test() -> None:
     used = {call for file in ROOT.glob("tests/**/*.py") for call in _CALL.findall(file.read_text())}
 

@@ -1,0 +1,1 @@
+"""An ordinary application on three nodes: web, worker, migration, PostgreSQL and Redis."""

@@ -1,0 +1,121 @@
+"""The shop of docs/tutorial.md. It runs in containers as `shop web`, `worker`, `migrate` or `sql`.
+
+An order is an upload, a row and a queued job. The worker reads the upload, and marks the row as
+shipped. So an order ships only if all three stores keep their data, and the volume is shared.
+"""
+
+import os
+import signal
+import socket
+import subprocess
+import sys
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+VERSION = os.environ.get("VERSION", "")
+UPLOADS = "/uploads"
+STOPPING = threading.Event()
+
+
+def query(sql):
+    """Run SQL in a new connection, so that a wrong password shows at once."""
+    with open("/run/secrets/database_url") as secret:
+        url = secret.read().strip()
+    command = ["psql", "-XAtqw", "-v", "ON_ERROR_STOP=1", url, "-c", sql]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    if result.returncode != 0:
+        raise OSError(result.stderr.strip())
+    return result.stdout
+
+
+def call_redis(command):
+    """Send an inline command; return the reply's text, or None for a missing value."""
+    with socket.create_connection(("redis", 6379), 5) as connection:
+        connection.sendall(command.encode() + b"\r\n")
+        with connection.makefile() as replies:
+            reply = replies.readline().strip()
+            if not reply or reply.startswith("-"):
+                raise OSError(f"Redis answered {reply!r}")
+            if reply in ("$-1", "*-1"):
+                return None
+            return replies.readline().strip() if reply.startswith("$") else reply[1:]
+
+
+class Handler(BaseHTTPRequestHandler):
+    """`GET /` answers with the version, and `POST /NUMBER` places an order."""
+
+    def do_GET(self):
+        self._answer(200, VERSION)
+
+    def do_POST(self):
+        number = int(self.path[1:])
+        photo = self.rfile.read(int(self.headers["Content-Length"]))
+        try:
+            with open(f"{UPLOADS}/{number}", "wb") as upload:
+                upload.write(photo)
+            query(f"insert into orders (number) values ({number})")
+            call_redis(f"RPUSH orders {number}")
+        except OSError as error:
+            self._answer(500, str(error))
+        else:
+            self._answer(200, VERSION)
+
+    def log_message(self, *_):
+        pass
+
+    def _answer(self, status, text):
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(text.encode())))
+        self.end_headers()
+        self.wfile.write(text.encode())
+
+
+def serve():
+    """Serve until SIGTERM, and then finish the requests that have begun."""
+    with ThreadingHTTPServer(("", 8000), Handler) as server:
+        server.daemon_threads = False
+        threading.Thread(target=server.serve_forever).start()
+        STOPPING.wait()
+        server.shutdown()
+
+
+def work():
+    """Ship orders. A job leaves the queue only after its work is stored."""
+    while not STOPPING.is_set():
+        try:
+            if (number := call_redis("LINDEX orders 0")) is not None:
+                with open(f"{UPLOADS}/{number}") as upload:
+                    query(f"update orders set shipped = '{upload.read()}' where number = {number}")
+                call_redis(f"LREM orders 1 {number}")
+                continue
+        except OSError as error:
+            print(error, file=sys.stderr, flush=True)
+        STOPPING.wait(0.5)
+
+
+def migrate():
+    """Record this run, and add the release's column. A release named `N-broken` fails."""
+    query(
+        "create table if not exists orders (number int primary key, shipped text);"
+        "create table if not exists migrations (id serial, version text);"
+        f"insert into migrations (version) values ('{VERSION}')"
+    )
+    column = f"since_{VERSION.split('-')[0]}"
+    kind = "no_such_type" if VERSION.endswith("-broken") else "text"
+    try:
+        query(f"alter table orders add column if not exists {column} {kind}")
+    except OSError as error:
+        sys.exit(str(error))
+
+
+def main():
+    """Run the part that the arguments name."""
+    part, *arguments = sys.argv[1:]
+    if part in ("web", "worker"):
+        signal.signal(signal.SIGTERM, lambda *_: STOPPING.set())
+    parts = {"web": serve, "worker": work, "migrate": migrate, "sql": query}
+    print(parts[part](*arguments) or "", end="")
+
+
+if __name__ == "__main__":
+    main()
