@@ -11,6 +11,7 @@ from collections.abc import Callable
 from msgspec import Struct, UnsetType, field
 from msgspec.structs import replace
 
+from api.templates.errors import TemplateError
 from api.templates.execute import render
 from api.templates.limits import Budget
 from api.templates.swarm_functions import PLACEHOLDER_FUNCTIONS
@@ -90,7 +91,25 @@ def expand_container(
 
     Errors:  TemplateError.
     """
-    expand = build_expander(context, budget)
+    return map_templates(spec, build_expander(context, budget))
+
+
+def is_valid_template(text: str) -> bool:
+    """Return whether a text expands without an error for a sample task."""
+    long = "0" * 64  # so that `slice` succeeds
+    context = TemplateContext(
+        service_id=long, service_name=long, node_id=long, node_hostname=long, node_os=long,
+        node_architecture=long, task_id=long, task_name=long, task_slot="1",
+    )  # fmt: skip
+    try:
+        build_expander(context, Budget())(text)
+    except (TemplateError, UnicodeEncodeError):
+        return False
+    return True
+
+
+def map_templates(spec: ContainerSpec, expand: Expand) -> ContainerSpec:
+    """Return a spec with a function applied to each of its texts that is a template."""
     return replace(
         spec,
         Hostname=expand(spec.Hostname),

@@ -15,6 +15,7 @@ from agent.core.host_access import with_host_access
 from agent.core.host_bindings import build_port_bindings
 from agent.core.privileges import build_security_options
 from agent.core.socket_grant import build_socket_labels
+from api.compose_labels import EARLY_NAMES, is_on
 from api.container_templates import TemplateContext, expand_container
 from api.errors import InvalidArgument, NoSuchNetwork, Unsupported
 from api.templates.limits import Budget
@@ -32,6 +33,7 @@ from api.types.tasks import READY_PORT_LABEL
 LABEL_PREFIX = "com.docker.swarm."
 # Marks swarm networks that represent a node's predefined network: host, none or bridge.
 PREDEFINED_LABEL = "com.docker.swarm.predefined"
+_HOST = re.compile(r"[\w.-]+", re.ASCII)
 _NS_PER_S = 1_000_000_000
 _RESOURCE_ENV_PREFIX = "DOCKER_RESOURCE_"
 
@@ -181,7 +183,7 @@ def _build_host_config(task: AssignedTask, spec: ContainerSpec) -> HostConfig:
         Dns=dns.Nameservers or None if dns else None,
         DnsSearch=dns.Search or None if dns else None,
         DnsOptions=dns.Options or None if dns else None,
-        ExtraHosts=_to_extra_hosts(spec.Hosts) or None,
+        ExtraHosts=_to_extra_hosts([*spec.Hosts, *_list_own_hosts(task, spec)]) or None,
         SecurityOpt=build_security_options(spec.Privileges) or None,
         LogConfig=(
             LogConfig(task.LogDriver.Name, task.LogDriver.Options or None)
@@ -196,6 +198,26 @@ def _check_mount(mount: Mount, task: AssignedTask) -> Mount:
     if mount.Type == "cluster" and not task.Volumes:
         raise Unsupported("this node has no plugin for the cluster's volumes")
     return mount
+
+
+def _list_own_hosts(task: AssignedTask, spec: ContainerSpec) -> list[str]:
+    """Return the lines that resolve a service's aliases to the task itself, for `skep.dns.early`.
+
+    A program can then listen on its name, and its health check never tests another task.
+    """
+    if not is_on(task.ServiceLabels, EARLY_NAMES):
+        return []
+    addresses = {network.NetworkID: network.Addresses for network in task.Networks}
+    taken = {name for line in spec.Hosts for name in line.split()[1:]}
+    lines = []
+    for network in task.Spec.Networks:
+        for address in addresses.get(network.Target, [])[:1]:
+            names = [
+                name for name in network.Aliases if name not in taken and _HOST.fullmatch(name)
+            ]
+            taken.update(names)
+            lines.append(" ".join([address.partition("/")[0], *names]))
+    return lines
 
 
 def _to_extra_hosts(lines: list[str]) -> list[str]:

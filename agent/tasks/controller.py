@@ -22,6 +22,7 @@ from agent.secrets.credentials import TaskCredentials
 from agent.tasks.claimed_volumes import check_claimed_volumes, label_claimed_volumes
 from agent.tasks.cluster_volumes import LazyNodeVolumes
 from api.change_mode import is_reloadable
+from api.compose_labels import MAY_EXIT, is_on
 from api.errors import NotFound, SkepError
 from api.secret_variables import find_sources
 from api.socket_labels import ROLE, parse_socket
@@ -200,6 +201,13 @@ class TaskController:
     async def _check_exit_before_restart(self, container_id: str) -> None:
         """Raise NonZeroExit if the container failed before this daemon started."""
         exit_status = await self._env.executor.wait_exit(container_id)
+        if (
+            exit_status.code == 0
+            and exit_status.error
+            and is_on(self._task.ServiceLabels, MAY_EXIT)
+        ):
+            # A server that a shutdown has stopped exits with 0, and must come back all the same.
+            raise TaskFailed(f"task: {exit_status.error}: {NODE_RESTARTED}")
         if exit_status.code != 0:
             raise NonZeroExit(
                 exit_status, ": ".join(filter(None, (exit_status.error, NODE_RESTARTED)))

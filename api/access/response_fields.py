@@ -318,6 +318,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "NotationSigner": classify("Certificates Identities RevocationLists"),
         "Signer": classify("Name", Annotations=CREDENTIALS),
     },
+    "api.types.projects": {"StackProject": classify("Dialect Directory Folders")},
     "api.types.stacks": {
         "FieldChange": classify("Path", Old=CHANGED_VALUE, New=CHANGED_VALUE),
         "TaskForecast": classify("Unplaced"),

@@ -143,6 +143,7 @@ SKEP_OPERATIONS: Final = (
     Operation("StackInspect", "GET /stacks/{name}", "inspect", "stack", MANAGER, reach=TARGET),
     Operation("StackLogs", "GET /stacks/{name}/logs", "logs", "stack", MANAGER, STREAM, reach=TARGET),
     Operation("StackHistory", "GET /stacks/{name}/revisions", "inspect", "stack", MANAGER, reach=TARGET),
+    Operation("StackSettings", "GET /stacks/{name}/settings", "inspect", "stack", LEADER, reach=TARGET),
     Operation("StackDiff", "GET /stacks/{name}/diff", "inspect", "stack", MANAGER, reach=TARGET),
     # A plan shows whether a secret has the data that the client sent, so it needs a deploy's right.
     Operation("StackPlan", "POST /stacks/{name}/plan", "update", "stack", LEADER, reach=TARGET),

@@ -9,6 +9,7 @@ from msgspec import Struct, field
 from api.types.configs import ConfigSpec
 from api.types.hazards import Hazard
 from api.types.networks import NetworkCreateRequest
+from api.types.projects import StackProject
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
 
@@ -71,6 +72,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     RestoreSecrets: whether a secret may return to a value that a rotation has replaced. Without
     it, the stack's defaults decide. If false, even a failed deploy keeps the values that it brings.
     DeniedServices: those whose image's registry has refused the client for lack of a login.
+    Project: what later clients need in order to read the files alike; null keeps the stored one.
     """
 
     Spec: StackSpec
@@ -84,6 +86,15 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Defaults: StackDefaults | None = None
     RestoreSecrets: bool | None = None
     DeniedServices: list[str] = field(default_factory=list)
+    Project: StackProject | None = None
+
+
+class StackSettings(Struct, frozen=True, kw_only=True):
+    """What a client must know before it reads a stack's files, also if the stack IsNew."""
+
+    Defaults: StackDefaults = StackDefaults.V0_3
+    IsNew: bool = False
+    Project: StackProject = field(default_factory=StackProject)
 
 
 class StackRollbackRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):

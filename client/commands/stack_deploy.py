@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument, SkepError
+from api.types.hazards import Hazard
 from api.types.stacks import (
     DEFAULT_DEADLINE_NS,
     DeployState,
@@ -20,7 +22,7 @@ from api.types.stacks import (
 )
 from client.command import Command, UsageError
 from client.commands.stack import add_stack_argument
-from client.commands.stack_files import add_file_arguments, load_from_arguments
+from client.commands.stack_files import add_file_arguments, fetch_settings, load_from_arguments
 from client.commands.stack_format import (
     format_changes,
     format_phases,
@@ -40,7 +42,7 @@ from client.connection.compatibility import require_newer_manager
 from client.credentials import find_registry_auth
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
-from client.output.hazards import print_hazards
+from client.output.hazards import merge_hazards, print_hazards
 from client.output.terminal import print_error, print_lines, print_warning, print_warnings
 from client.waiting import is_transient, parse_seconds
 
@@ -94,16 +96,20 @@ def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
     add_format_flags(parser, quiet_help="print only hazards, warnings and failures")
 
 
-def _build_request(api: ApiClient, args: argparse.Namespace) -> StackDeployRequest:
+def _build_request(
+    api: ApiClient, args: argparse.Namespace
+) -> tuple[StackDeployRequest, Sequence[Hazard]]:
+    """Return the request for the files, and the hazards that only the client can see."""
     from client.commands.stack_images import get_image, pin_images  # noqa: PLC0415 - slow to import
 
-    stack = load_from_arguments(args)
+    loaded = load_from_arguments(args, partial(fetch_settings, api, args.defaults))
+    stack = loaded.spec
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
     pinned, denied = pin_images(
         api, stack, args.resolve_image, auth, partial(_advise_on_auth, args)
     )
-    return StackDeployRequest(
+    request = StackDeployRequest(
         Spec=pinned,
         Prune=args.prune,
         RegistryAuth=auth,
@@ -111,6 +117,7 @@ def _build_request(api: ApiClient, args: argparse.Namespace) -> StackDeployReque
         RestoreSecrets=args.restore_secrets,
         DeniedServices=denied,
     )
+    return replace(request, Project=loaded.project), loaded.hazards
 
 
 def _advise_on_auth(args: argparse.Namespace, image: str) -> str:
@@ -134,10 +141,11 @@ def _add_plan_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _plan(args: argparse.Namespace) -> int:
     api = connect(args)
-    request = _build_request(api, args)
+    request, hazards = _build_request(api, args)
     plan = api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
     if args.restore_secrets is False:
         check_plan_keeps_secrets(plan)
+    plan = replace(plan, Hazards=merge_hazards(plan.Hazards, hazards))
     print_hazards(plan.Hazards)
     for warning in plan.Warnings:
         print_warning(warning)
@@ -162,10 +170,11 @@ def _deploy(args: argparse.Namespace) -> int:
     if args.plan == "":  # an unset variable must not skip the check
         raise UsageError("--plan needs the id that `skep stack plan -q` prints")
     api = connect(args)
-    request = replace(
-        _build_request(api, args), Deadline=round(args.deadline * 1e9), PlanID=args.plan or ""
+    request, hazards = _build_request(api, args)
+    request = replace(request, Deadline=round(args.deadline * 1e9), PlanID=args.plan or "")
+    return _start(
+        api, args, request.Spec.Name, "deploy", with_notes(request, args), hazards=hazards
     )
-    return _start(api, args, request.Spec.Name, "deploy", with_notes(request, args))
 
 
 def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
@@ -202,7 +211,15 @@ def _plan_rollback(args: argparse.Namespace, request: StackRollbackRequest) -> i
     return ExitCode.OK
 
 
-def _start(api: ApiClient, args: argparse.Namespace, stack: str, verb: str, body: object) -> int:
+def _start(
+    api: ApiClient,
+    args: argparse.Namespace,
+    stack: str,
+    verb: str,
+    body: object,
+    *,
+    hazards: Sequence[Hazard] = (),
+) -> int:
     """Start a deploy or a rollback, show its changes, and wait for its result."""
     _check_reachable(api, stack)
     if args.restore_secrets is False:
@@ -218,6 +235,7 @@ def _start(api: ApiClient, args: argparse.Namespace, stack: str, verb: str, body
             f"If the {verb} has started, it continues: see `skep stack status {stack}`."
         )
         return ExitCode.UNKNOWN
+    response = replace(response, Hazards=merge_hazards(response.Hazards, hazards))
     print_hazards(response.Hazards)
     for warning in response.Warnings:
         print_warning(warning)

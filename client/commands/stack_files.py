@@ -4,15 +4,23 @@ from __future__ import annotations
 
 import argparse
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from http import HTTPStatus
+from typing import TYPE_CHECKING
 
 import msgspec
 
-from api.types.stacks import StackSpec
+from api.errors import SkepError
+from api.types.stacks import StackDefaults, StackSettings, StackSpec
 from client.command import Command
+from client.connection.api_client import ApiClient, ErrorResponse, api_path
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
+from client.output.hazards import print_hazards
 from client.output.terminal import print_warning
+
+if TYPE_CHECKING:
+    from client.compose.load import LoadedStack
 
 
 def add_file_arguments(parser: argparse.ArgumentParser) -> None:
@@ -38,25 +46,54 @@ def add_file_arguments(parser: argparse.ArgumentParser) -> None:
         )
 
 
-def load_from_arguments(args: argparse.Namespace) -> StackSpec:
+def fetch_settings(api: ApiClient, wanted: StackDefaults | None, stack: str) -> StackSettings:
+    """Return a stack's settings, with the defaults of `--defaults`. Errors: SkepError."""
+    try:
+        settings = api.get(api_path("stacks", stack, "settings"), StackSettings)
+    except ErrorResponse as error:
+        if error.http_status != HTTPStatus.NOT_FOUND:
+            raise
+        if wanted is StackDefaults.V0_4:  # an older manager would ignore the request's field
+            raise SkepError(f"--defaults {wanted} needs Skep {wanted} on all managers") from error
+        return StackSettings()
+    return msgspec.structs.replace(settings, Defaults=wanted or settings.Defaults)
+
+
+def load_from_arguments(
+    args: argparse.Namespace, get_settings: Callable[[str], StackSettings]
+) -> LoadedStack:
     """Read the stack that the arguments name, and print the warnings. Errors: ComposeError."""
     from client.compose.load import load_stack  # noqa: PLC0415 - slow to import
 
     loaded = load_stack(
-        args.compose_file, args.stack, os.environ, env_files=args.env_file, profiles=args.profile
+        args.compose_file,
+        args.stack,
+        os.environ,
+        env_files=args.env_file,
+        profiles=args.profile,
+        fetch_settings=get_settings,
     )
     for warning in loaded.warnings:
         print_warning(warning)
-    return loaded.spec
+    return loaded
 
 
 def _add_config_arguments(parser: argparse.ArgumentParser) -> None:
     add_file_arguments(parser)
+    parser.add_argument(
+        "--defaults",
+        type=StackDefaults,
+        choices=[*StackDefaults],
+        default=StackDefaults.V0_3,
+        help="read the files for a stack with these defaults; a new one has 0.4.0 (default: 0.3.0)",
+    )
     add_format_flags(parser, quiet_help="only check the files")
 
 
 def _print_config(args: argparse.Namespace) -> int:
-    spec = load_from_arguments(args)
+    loaded = load_from_arguments(args, lambda _: StackSettings(Defaults=args.defaults, IsNew=True))
+    print_hazards(loaded.hazards)
+    spec = loaded.spec
     secrets = [msgspec.structs.replace(secret, Data=b"") for secret in spec.Secrets]
     spec = msgspec.structs.replace(spec, Secrets=secrets)
     if not args.quiet:
@@ -78,6 +115,7 @@ CONFIG = Command(
     examples=(
         "skep stack config",
         "skep stack config -c base.yml -c prod.yml --env-file prod.env shop",
+        "skep stack config --defaults 0.4.0  # as for a new stack",
         "skep stack config -q  # check the files",
     ),
     add_arguments=_add_config_arguments,

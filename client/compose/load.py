@@ -1,22 +1,29 @@
 """Find and read a stack's compose files, and return its spec.
 
-Files that `docker stack deploy` accepts are read by its rules, so both produce the same tasks.
-At the first syntax that only Compose accepts, the reading restarts with Compose's rules.
+The files of an existing stack are read by the rules of `docker stack deploy`, so both produce the
+same tasks; at the first syntax that only Compose accepts, the reading restarts with Compose's
+rules. A new stack gets Compose's unless its files are written for a swarm, and stores the choice.
 """
 
 from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import BinaryIO, Final
 
 import msgspec
 
-from api.types.stacks import StackSpec
+from api.types.hazards import Hazard, HazardKind
+from api.types.projects import StackProject
+from api.types.stacks import StackDefaults, StackSettings, StackSpec
+from client.compose.core.binds import BindPlacer, iterate_local_binds
+from client.compose.core.dialects import is_written_for_swarm
 from client.compose.core.interpolation import overlay
+from client.compose.core.merge import remove_duplicates
 from client.compose.core.namespace import Namespace
 from client.compose.core.report import ComposeRequired, Dialect, InvalidValue, Location, Report
 from client.compose.core.stack_spec import convert_stack, iterate_file_users, select_profiles
@@ -24,6 +31,7 @@ from client.compose.core.support import report_unsupported
 from client.compose.core.values import Scope, Section, Value
 from client.compose.errors import ComposeError
 from client.compose.files import STDIN, Files
+from client.compose.local_trees import read_tree
 from client.compose.project import Project
 from client.compose.variables import find_dotenv, load_variables
 
@@ -40,10 +48,15 @@ _COMMAND_LINE: Final = Location("")
 
 @dataclass(frozen=True, slots=True)
 class LoadedStack:
-    """A stack's spec, and the warnings about its files: `FILE:LINE: KEY: text`."""
+    """A stack's spec, and the warnings about its files: `FILE:LINE: KEY: text`.
+
+    project: what the stack must remember of this reading; None with the defaults 0.3.0.
+    """
 
     spec: StackSpec
     warnings: tuple[str, ...]
+    hazards: tuple[Hazard, ...] = ()
+    project: StackProject | None = None
 
 
 def load_stack(
@@ -55,17 +68,23 @@ def load_stack(
     profiles: Sequence[str] = (),
     cwd: Path | None = None,
     stdin: BinaryIO | None = None,
+    fetch_settings: Callable[[str], StackSettings] = lambda _name: StackSettings(),
 ) -> LoadedStack:
     """Read compose files; `-` is standard input. Errors: ComposeError.
 
     Arguments that are empty or None have Compose's defaults (docs/compose-files.md).
+    fetch_settings: returns the settings of the stack with this name.
     """
     cwd = cwd or _get_working_directory(environment)
     request = _Request(paths, name, environment, env_files, profiles, cwd, Files(cwd, stdin))
-    try:
-        return _load(request, Report(Dialect.STACK))
-    except ComposeRequired:
-        return _load(request, Report(Dialect.COMPOSE))
+    settings = fetch_settings(_find_name(request))
+    if settings.Defaults is StackDefaults.V0_3:
+        return _load_by_syntax(request, settings)
+    if settings.IsNew:
+        return _load_new(request, settings)
+    if settings.Project.Dialect == Dialect.COMPOSE:
+        return _load(request, settings, Dialect.COMPOSE)
+    return _load_by_syntax(request, settings)
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +107,67 @@ def _get_working_directory(environment: Mapping[str, str]) -> Path:
     return shown if shown.is_absolute() and shown.resolve() == Path.cwd() else Path.cwd()
 
 
-def _load(request: _Request, report: Report) -> LoadedStack:
+def _find_name(request: _Request) -> str:
+    """Return the stack's name. Only Compose has `name:`, so its dialect serves for both."""
+    report = Report(Dialect.COMPOSE)
+    return _choose_name(request, *_find_project(request, report), report)
+
+
+def _load_by_syntax(request: _Request, settings: StackSettings) -> LoadedStack:
+    try:
+        return _load(request, settings, Dialect.STACK)
+    except ComposeRequired:
+        loaded = _load(request, settings, Dialect.COMPOSE)
+    if settings.Project.Dialect != Dialect.STACK:
+        return loaded
+    return _with_hazard(
+        loaded,
+        "the files now need Compose's rules instead of Docker's, which can change their values",
+        "check the variables in `skep stack plan`, or remove name, include, extends and the like",
+    )
+
+
+def _load_new(request: _Request, settings: StackSettings) -> LoadedStack:
+    """Choose the dialect of a stack that has no tasks to keep."""
+    with suppress(ComposeRequired, ComposeError):
+        if _is_for_swarm(request):
+            return _load(request, settings, Dialect.STACK)
+    try:
+        return _load(request, settings, Dialect.COMPOSE)
+    except ComposeError as refusal:
+        try:  # a script that has deployed such files keeps working
+            loaded = _load(request, settings, Dialect.STACK)
+        except (ComposeRequired, ComposeError):
+            raise refusal from None
+        reason = refusal.message.partition("\n")[0]
+    return _with_hazard(
+        loaded,
+        f"the files get the rules of docker stack deploy, since Compose's refuse them: {reason}",
+        f"correct that, and add `name: {loaded.spec.Name}`, which selects Compose's rules",
+    )
+
+
+def _is_for_swarm(request: _Request) -> bool:
+    """Errors: ComposeRequired, ComposeError: `docker stack deploy` would reject the files."""
+    if not request.paths or Path(request.paths[0]).stem == "compose":
+        return False  # Docker needs -c, and this name comes from the Compose specification
+    report = Report(Dialect.STACK)
+    project = Project(request.files, request.environment, report)
+    return is_written_for_swarm(project.load(*_find_project(request, report), _COMMAND_LINE))
+
+
+def _with_hazard(loaded: LoadedStack, message: str, remedy: str) -> LoadedStack:
+    subject = f"stack {loaded.spec.Name}"
+    hazard = Hazard(Kind=HazardKind.CREDENTIAL, Object=subject, Message=message, Remedy=remedy)
+    return replace(loaded, hazards=(hazard, *loaded.hazards))
+
+
+def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> LoadedStack:
+    report = Report(
+        dialect,
+        acts_as_compose=settings.Defaults is not StackDefaults.V0_3,
+        is_pinned=settings.Defaults is not StackDefaults.V0_3 and bool(settings.Project.Dialect),
+    )
     paths, scope = _find_project(request, report)
     name = _choose_name(request, paths, scope, report)
     if report.is_compose:
@@ -105,13 +184,23 @@ def _load(request: _Request, report: Report) -> LoadedStack:
         user["file"]: request.files.read_bytes(user["file"], user.locate("file"))
         for user in iterate_file_users(model)
     }
-    spec = convert_stack(Namespace(name, model, report), inactive, contents)
+    namespace, stored = Namespace(name, model, report), None
+    if report.acts_as_compose:
+        model["services"].update({k: remove_duplicates(s) for k, s in model["services"].items()})
+        sources = {mount["source"] for mount in iterate_local_binds(model)}
+        trees = {source: read_tree(source) for source in sources}
+        binds = BindPlacer(namespace, scope.directory, settings.Project, trees, contents)
+        binds.place()
+        stored = StackProject(
+            Dialect=dialect, Directory=binds.node_directory, Folders=binds.folders
+        )
+    spec = convert_stack(namespace, inactive, contents)
     report.check()
     try:
-        msgspec.json.encode(spec)
+        msgspec.json.encode((spec, stored))
     except UnicodeEncodeError:
         raise ComposeError("a variable or a path that the files use is not valid UTF-8") from None
-    return LoadedStack(spec, report.warnings)
+    return LoadedStack(spec, report.warnings, tuple(report.hazards), stored)
 
 
 def _find_project(request: _Request, report: Report) -> tuple[list[str], Scope]:

@@ -4,8 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from api.types.hazards import Hazard
+from api.types.hazards import Hazard, HazardKind
 from client.output.terminal import colored, print_error
+
+
+def merge_hazards(first: Iterable[Hazard], second: Iterable[Hazard]) -> list[Hazard]:
+    """Return the hazards of both, the gravest kind first, and kinds of later releases last."""
+    ranks = {kind.value: rank for rank, kind in enumerate(HazardKind)}
+    return sorted([*first, *second], key=lambda hazard: ranks.get(hazard.Kind, len(ranks)))
 
 
 def print_hazards(hazards: Iterable[Hazard]) -> None:

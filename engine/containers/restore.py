@@ -45,6 +45,7 @@ log = structlog.get_logger(__name__)
 _MAX_CONCURRENT_STARTS = 4
 _CLEANUP_TIMEOUT_S = 10.0
 _BOOT_TIMEOUT_S = 10.0
+_STOPPED_WITH_DAEMON = "the container was stopped with the daemon"
 
 
 async def restore(env: ContainersEnv) -> None:
@@ -126,7 +127,10 @@ async def _stop(env: ContainersEnv, record: ContainerRecord, timeout_s: int) -> 
         current = env.store.find(record.id)
         if current is not None:
             # This is not a stop by the user, so the restart policy applies at the next startup.
-            await env.store.put(replace(current, stopped_by_user=record.stopped_by_user))
+            current = replace(current, stopped_by_user=record.stopped_by_user)
+            if current.is_task and not current.state.exit_code:  # it has not finished its work
+                current = replace(current, state=replace(current.state, error=_STOPPED_WITH_DAEMON))
+            await env.store.put(current)
     except SkepError as error:
         log.warning("container.stop_failed", container_id=record.id, reason=error.message)
 

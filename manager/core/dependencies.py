@@ -13,6 +13,7 @@ from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
 from manager.autoscale.core.count import is_scaled_automatically
+from manager.core.completion import has_completed
 from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.service import Service
@@ -196,9 +197,12 @@ def meets_condition(
         return condition is not Condition.COMPLETE
     match condition:
         case Condition.STARTED:
-            return any(task.running_ns for task in tasks)
+            return any(task.running_ns or has_completed(task) for task in tasks)
         case Condition.HEALTHY:
-            return sum(map(is_target, tasks)) >= max(_count_desired_tasks(service, tasks), 1)
+            # A setup may be healthy for a while, and then end.
+            done = [t for t in tasks if has_completed(t) and t.spec == service.spec.TaskTemplate]
+            healthy = sum(map(is_target, tasks)) + len({task.slot_name for task in done})
+            return healthy >= max(_count_desired_tasks(service, tasks), 1)
         case Condition.COMPLETE:
             run_tasks = [
                 t for t in tasks if service.job and t.job_iteration == service.job.iteration

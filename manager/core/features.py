@@ -219,6 +219,8 @@ FEATURES: Final = (
         schema=4,
         routes=("/services/*/one-off", "/services/*/job-run", "/tasks/*/*"),
     ),
+    Feature(name="names of starting tasks", schema=4, label="skep.dns.early"),
+    Feature(name="services that may end", schema=4, label="skep.may-exit"),
 )
 
 

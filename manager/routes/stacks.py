@@ -19,12 +19,14 @@ from api.types.stacks import (
     StackPlan,
     StackRollbackPlan,
     StackRollbackRequest,
+    StackSettings,
     StackStatus,
 )
 from manager.routes.arguments import DIFF_QUERY, Query, body
 from manager.routes.envs import Cluster
 from manager.routes.task_index import Indexes
 from manager.stacks.compare import compare_stack_revisions
+from manager.stacks.core.history import get_settings
 from manager.stacks.deploy import deploy_stack, plan_rollback, plan_stack, roll_back_stack
 from manager.stacks.status import list_history, list_stacks, report_stack
 
@@ -52,6 +54,12 @@ async def get_stack(name: str, env: Cluster, indexes: Indexes, query: Query) -> 
 async def get_stack_revisions(name: str, env: Cluster) -> JsonResponse:
     """List a stack's revisions, newest first."""
     return JsonResponse(list_history(env, name))
+
+
+@router.get("/stacks/{name}/settings", openapi_extra=describe(StackSettings))
+async def get_stack_settings(name: str, env: Cluster) -> JsonResponse:
+    """Show the defaults and the project of a stack, or those that a new stack would get."""
+    return JsonResponse(get_settings(await env.store.read_current(), name))
 
 
 @router.get("/stacks/{name}/diff", openapi_extra=describe(RevisionDiff, query=DIFF_QUERY))

@@ -25,7 +25,7 @@ from manager.secrets.core.names import get_original_name, is_older_version
 from manager.secrets.core.references import with_versions
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
-from manager.stacks.core.admission import iter_hopeless_dependencies
+from manager.stacks.core.admission import check_project, iter_hopeless_dependencies
 from manager.stacks.core.members import (
     list_contents,
     list_networks,
@@ -71,6 +71,9 @@ def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
     """
     spec = request.Spec
     changeset.restores_secrets = request.RestoreSecrets
+    if request.Project is not None and changeset.defaults is StackDefaults.V0_4:
+        check_project(request.Project)
+        changeset.project = request.Project
     for network in spec.Networks:
         with changeset.attempt("network", network.Name):
             labels = changeset.with_namespace(network.Labels)

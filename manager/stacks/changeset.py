@@ -8,11 +8,12 @@ from dataclasses import dataclass, field
 
 from api.errors import SkepError, strip_rpc_prefix
 from api.types.hazards import Hazard, HazardKind
+from api.types.projects import StackProject
 from api.types.stacks import NAMESPACE_LABEL, FieldChange, StackChange, StackDefaults
 from manager.core.objects.stack import DeployStep, StackSnapshot, WatchedService
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.monitor import RolloutMonitor
-from manager.stacks.core.history import get_defaults
+from manager.stacks.core.history import find_latest, get_defaults
 
 
 def describe_fault(kind: str, name: str, error: SkepError) -> str:
@@ -47,12 +48,15 @@ class Changeset:
     hazards: list[Hazard] = field(default_factory=list)
     restores_secrets: bool | None = None
     defaults: StackDefaults = field(init=False)
+    project: StackProject | None = field(init=False)
     steps: list[DeployStep] = field(default_factory=list)
     target: StackSnapshot | None = None
 
     def __post_init__(self) -> None:
         # Before the first write, which makes a new stack look like one that Docker has created.
         self.defaults = get_defaults(self.tx, self.stack)
+        latest = find_latest(self.tx, self.stack)
+        self.project = None if latest is None else latest.project
 
     @contextmanager
     def attempt(self, kind: str, name: str) -> Iterator[None]:

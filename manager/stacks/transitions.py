@@ -80,6 +80,7 @@ def start_revision(
         progress_ns=tx.now_ns,
         deadline_ns=deadline_ns,
         defaults=changeset.defaults,
+        project=changeset.project,
         next_steps=changeset.steps,
     )
     return add_revision(tx, revision)

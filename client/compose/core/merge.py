@@ -50,6 +50,14 @@ def _merge_values(key: str, old: Any, new: Any) -> Any:
     return new
 
 
+def remove_duplicates(service: Section) -> Section:
+    """Keep the last of a service's mounts, files and ports that are the same, as Compose does."""
+    unique = service.copy()
+    for key in service.keys() & {"volumes", "tmpfs", "secrets", "configs", "ports"}:
+        unique[key] = _merge_values(key, [], service[key])
+    return unique
+
+
 def _get_target(reference: Section) -> str:
     target: str = reference.get("target") or reference["source"]
     return target

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from typing import Any, Final
 
@@ -20,7 +21,7 @@ from api.types.containers import (
 from client.compose.core import readers as r
 from client.compose.core.namespace import Namespace
 from client.compose.core.report import InvalidValue
-from client.compose.core.support import compose_only, ignored, ignored_by_docker
+from client.compose.core.support import by_defaults, compose_only, ignored, ignored_by_docker
 from client.compose.core.values import Section, Value
 
 _PROPAGATIONS: Final = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
@@ -29,8 +30,10 @@ _DRIVE: Final = r"[A-Za-z]:"
 _FIELD: Final = rf"(?:{_DRIVE}[^:]*|(?!{_DRIVE})[^:]+)"
 _SHORT_FORM: Final = re.compile(rf"({_FIELD})(?::({_FIELD})(?::([^:]+))?)?")
 _HOST_PATH: Final = re.compile(rf"[./~]|\\\\|{_DRIVE}")
+_LEADING_VARIABLE: Final = re.compile(r"\$\{?(\w+)")
 _DEFAULT_TMPFS_OPTIONS: Final = ("", "rw", "noexec", "nosuid", "nodev")
 _OPTION_SECTIONS: Final = ("bind", "volume", "tmpfs", "image")
+_MACOS_OPTIONS: Final = ("cached", "delegated", "consistent")
 _NO_SELINUX: Final = "a service's mounts are not relabelled for SELinux"
 
 
@@ -52,10 +55,8 @@ def _read_short_form(value: Value) -> Section:
         elif option in _PROPAGATIONS:
             mount["bind"] = Section(value.location, propagation=option)
         elif option in ("z", "Z"):
-            value.report.warn(value.location, f"the option {option} is ignored: {_NO_SELINUX}")
-        elif option in ("cached", "delegated", "consistent"):
-            value.report.warn(value.location, f"the option {option} is ignored: it is for macOS")
-        else:
+            mount["relabel"] = option  # reported unless the source travels as configs
+        elif option not in _MACOS_OPTIONS:
             add = value.report.reject if value.report.is_compose else value.report.warn
             add(value.location, "an option is unknown: write ro, rw, nocopy or a propagation")
     return mount
@@ -63,7 +64,7 @@ def _read_short_form(value: Value) -> Section:
 
 _BIND: Final = {
     "propagation": r.read_text,
-    "create_host_path": ignored_by_docker(r.read_bool),
+    "create_host_path": by_defaults(ignored_by_docker(r.read_bool), r.read_bool),
     "recursive": ignored_by_docker(r.one_of("enabled", "disabled", "writable", "readonly")),
     "selinux": ignored(_NO_SELINUX),
 }
@@ -90,7 +91,7 @@ _read_long_form: Final = r.section_of(
 
 
 def read_mount(value: Value) -> Section:
-    """Read an item of `volumes`. The source of a bind mount becomes absolute."""
+    """Read an item of `volumes`. A bind mount's source becomes absolute, and gets an `origin`."""
     mount: Section = _read_long_form(value) if value.is_mapping else _read_short_form(value)
     kind = mount.get("type") or "volume"
     for key in _OPTION_SECTIONS:
@@ -99,13 +100,33 @@ def read_mount(value: Value) -> Section:
     if kind not in ("volume", "tmpfs") and not mount.get("source"):
         raise InvalidValue(f"a mount of the type {kind} needs a source")
     if kind == "bind":
-        mount["source"] = value.scope.resolve_path(mount["source"])
+        written, mount["source"] = mount["source"], value.scope.resolve_path(mount["source"])
+        if value.report.acts_as_compose:
+            mount.update(origin=_find_origin(value, written), is_short=not value.is_mapping)
+    if value.report.acts_as_compose:
+        mount["target"] = _clean_target(mount["target"])
     return mount
+
+
+def _find_origin(value: Value, source: str) -> str:
+    """Return what a source is relative to: `project`, `home`, or the root of the `node`."""
+    written = dict(value.iterate_entries()).get("source", value) if value.is_mapping else value
+    variable = _LEADING_VARIABLE.match(str(written.node.content))
+    if source.startswith("~") or (variable and variable[1] == "HOME"):
+        return "home"
+    is_relative = value.scope.resolve_path(source) != source
+    return "project" if is_relative or (variable and variable[1] == "PWD") else "node"
+
+
+def _clean_target(target: str) -> str:
+    """Return a path in the container as Compose compares it: `/data/` is `/data`."""
+    return posixpath.normpath("/" + target.lstrip("/")) if target else target
 
 
 def read_tmpfs(value: Value) -> Section:
     """Read an item of `tmpfs`, `TARGET[:OPTIONS]`, into the long form of a mount."""
     target, _, options = value.as_text().partition(":")
+    target = _clean_target(target) if value.report.acts_as_compose else target
     tmpfs = Section(value.location)
     mount = Section(value.location, type="tmpfs", target=target, tmpfs=tmpfs)
     for option in options.split(","):
@@ -129,12 +150,17 @@ def convert_mounts(service: Section, namespace: Namespace) -> list[Mount]:
     if size := service.get("shm_size"):
         target = "/dev/shm"  # noqa: S108 - in the container
         mounts.append(Section(service.location, type="tmpfs", target=target, tmpfs={"size": size}))
+    if namespace.report.acts_as_compose:  # as in the engine, a mount hides `shm_size`
+        first: dict[str, Section] = {}
+        mounts = [mount for mount in mounts if first.setdefault(mount["target"], mount) is mount]
     return [_convert_mount(mount, namespace) for mount in mounts]
 
 
 def _convert_mount(mount: Section, namespace: Namespace) -> Mount:
     kind, source = mount.get("type", ""), mount.get("source", "")
     options: dict[str, Any] = {}
+    if option := mount.get("relabel"):
+        namespace.report.warn(mount.location, f"the option {option} is ignored: {_NO_SELINUX}")
     if kind in ("volume", "") and source:
         source, volume = namespace.find("volumes", source, mount.location)
         options["VolumeOptions"] = _convert_volume(mount.get("volume", {}), volume, namespace)

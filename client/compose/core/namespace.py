@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from api.types.stacks import NAMESPACE_LABEL
+from client.compose.core.names import derive_name, to_valid_name
 from client.compose.core.report import Location, Report
 from client.compose.core.values import Section
 
@@ -26,6 +27,10 @@ class Namespace:
         """Return the full name for a key of the file: `shop_web` for `web`."""
         return f"{self.name}_{key}"
 
+    def name_service(self, key: str) -> str:
+        """Return the full name of a service."""
+        return self._make_valid("services", key, self.qualify(key))
+
     def add_label(self, labels: Mapping[str, str]) -> dict[str, str]:
         """Return the labels with that of the stack."""
         return {**labels, NAMESPACE_LABEL: self.name}
@@ -40,9 +45,18 @@ class Namespace:
             if (kind, key) != ("networks", DEFAULT_NETWORK):
                 message = f"{key} is not defined under the top-level key {kind}"
                 self.report.reject(location, message + self.report.suggest(key, definitions))
-            return self.qualify(key), Section(location)
+            return self._make_valid(kind, key, self.qualify(key)), Section(location)
         definition = definitions[key]
         external = definition.get("external")
-        if isinstance(external, str):
-            return external, definition
-        return definition.get("name") or (key if external else self.qualify(key)), definition
+        name = definition.get("name") or (key if external else self.qualify(key))
+        name = external if isinstance(external, str) else name
+        return self._make_valid(kind, key, name), definition
+
+    def _make_valid(self, kind: str, key: str, name: str) -> str:
+        if not self.report.acts_as_compose:
+            return name
+        # A swarm compares names without case, so only one spelling can keep its name.
+        has_twin = key != key.lower() and key.lower() in self.model.get(kind, ())
+        if has_twin and kind != "volumes" and name == self.qualify(key):
+            return derive_name(name, name)
+        return to_valid_name(kind, name)

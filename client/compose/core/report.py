@@ -6,10 +6,12 @@ Any value may be a secret, so messages name files, keys and objects, and never q
 from __future__ import annotations
 
 import difflib
-from collections.abc import Collection
-from enum import Enum, auto
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from enum import StrEnum, auto
 from typing import Final, NamedTuple
 
+from api.types.hazards import Hazard, HazardKind
 from client.compose.errors import ComposeError
 
 MAX_VALUES: Final = 200_000
@@ -21,7 +23,7 @@ _MAX_COMPARED_LENGTH: Final = 50
 _MAX_COMPARISONS: Final = 20_000
 
 
-class Dialect(Enum):
+class Dialect(StrEnum):
     """The program whose rules apply where the two read the same file differently."""
 
     STACK = auto()  # docker stack deploy
@@ -51,10 +53,19 @@ class InvalidValue(Exception):
 
 
 class Report:
-    """The dialect, messages and remaining budget of one reading."""
+    """The dialect, messages and remaining budget of one reading.
 
-    def __init__(self, dialect: Dialect) -> None:
+    acts_as_compose:  the stack has the defaults 0.4.0, which bring Compose's behaviour.
+    is_pinned:        the stack has stored its dialect, so a key of Compose does not change it.
+    """
+
+    def __init__(
+        self, dialect: Dialect, *, acts_as_compose: bool = False, is_pinned: bool = False
+    ) -> None:
         self.is_compose = dialect is Dialect.COMPOSE
+        self.acts_as_compose = acts_as_compose
+        self.hazards: list[Hazard] = []
+        self._is_pinned = is_pinned
         self._warnings: dict[tuple[str, int, str, str], str] = {}
         self._errors: dict[tuple[str, int, str, str], str] = {}
         self._remaining_values = MAX_VALUES
@@ -69,6 +80,25 @@ class Report:
         """Record syntax that `docker stack deploy` rejects. Errors: ComposeRequired."""
         if not self.is_compose:
             raise ComposeRequired
+
+    @contextmanager
+    def read_compose_key(self) -> Iterator[None]:
+        """Apply Compose's rules to a key that only Compose knows. Errors: ComposeRequired."""
+        if not self._is_pinned:
+            self.require_compose()
+        was_compose, self.is_compose = self.is_compose, True
+        try:
+            yield
+        finally:
+            self.is_compose = was_compose
+
+    def add_hazard(
+        self, kind: HazardKind, subject: str, location: Location, text: str, remedy: str
+    ) -> None:
+        """Add a hazard, which a plan lists with those of the managers."""
+        self.spend(location, _VALUES_PER_WARNING)
+        message = location._replace(key="").describe(text)
+        self.hazards.append(Hazard(Kind=kind, Object=subject, Message=message, Remedy=remedy))
 
     def warn(self, location: Location, text: str) -> None:
         """Add a warning."""

@@ -6,7 +6,7 @@ from typing import Final
 
 from client.compose.core import readers as r
 from client.compose.core.service_schema import LABELS, read_service
-from client.compose.core.support import compose_only, ignored, refused
+from client.compose.core.support import compose_only, ignored, refused, selects_compose
 from client.compose.core.values import Value
 
 OBJECT_KINDS: Final = ("services", "networks", "volumes", "secrets", "configs")
@@ -31,7 +31,8 @@ def _read_network_driver(value: Value) -> str:
     driver = value.as_text()
     if driver != "bridge":
         return driver
-    value.report.warn(value.location, "a bridge cannot connect nodes, so the driver is overlay")
+    if not value.report.acts_as_compose:
+        value.report.warn(value.location, "a bridge cannot connect nodes, so the driver is overlay")
     return "overlay"
 
 
@@ -84,8 +85,8 @@ _INCLUDE: Final = r.short_or_long(
 read_document: Final = r.section_of(
     {
         "version": _read_version,
-        "name": compose_only(r.read_text),
-        "include": compose_only(r.list_of(_INCLUDE)),
+        "name": selects_compose(r.read_text),
+        "include": selects_compose(r.list_of(_INCLUDE)),
         "services": r.dictionary_of(read_service),
         "networks": r.dictionary_of(r.section_of(_NETWORK)),
         "volumes": r.dictionary_of(r.section_of(_OBJECT | _DRIVER)),

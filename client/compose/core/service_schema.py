@@ -12,10 +12,19 @@ from client.compose.core.mounts import read_mount, read_tmpfs
 from client.compose.core.ports import read_ports
 from client.compose.core.report import InvalidValue
 from client.compose.core.security import read_security_option
-from client.compose.core.support import compose_only, ignored, ignored_by_docker, refused
+from client.compose.core.support import (
+    by_defaults,
+    compose_only,
+    ignored,
+    ignored_by_docker,
+    read_needless,
+    refused,
+    selects_compose,
+)
 from client.compose.core.values import Value
 
 _RESTART: Final = re.compile(r"|no|always|unless-stopped|on-failure(?::[0-9]{0,9})?")
+_CONDITIONS: Final = {"no": "none", "always": "any", "unless-stopped": "any"}
 _VALUES_PER_SERVICE: Final = 40  # even the smallest service becomes a whole spec
 _NO_FIXED_ADDRESS: Final = "the managers assign the addresses of tasks"
 _NO_HOOKS: Final = "a service has no hooks"
@@ -30,6 +39,12 @@ def _read_restart(value: Value) -> str:
     if not _RESTART.fullmatch(policy):
         raise InvalidValue("must be one of no, always, unless-stopped, on-failure, on-failure:N")
     return policy
+
+
+def _read_restart_condition(value: Value) -> str:
+    """Read a swarm's condition, or one of `restart`, which Compose accepts here too."""
+    word = "no" if value.as_scalar() is False else value.as_text().lower()
+    return _CONDITIONS.get(word) or r.one_of("none", "on-failure", "any")(value)
 
 
 def _read_extra_hosts(value: Value) -> list[str]:
@@ -65,6 +80,8 @@ def _read_network_mode(value: Value) -> Any:
     match value.as_text():
         case "host":
             return ignored_by_docker(r.read_text)(value)
+        case "bridge" | "default" if value.report.acts_as_compose:
+            return read_needless(value)
         case "bridge" | "default":
             return ignored("the service joins the stack's networks")(value)
         case "none":
@@ -170,7 +187,7 @@ _DEPLOY: Final = r.section_of(
         ),
         "restart_policy": r.section_of(
             {
-                "condition": r.one_of("none", "on-failure", "any"),
+                "condition": _read_restart_condition,
                 "delay": r.read_duration,
                 "max_attempts": r.read_count,
                 "window": r.read_duration,
@@ -234,11 +251,11 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "shm_size": ignored_by_docker(r.read_size),
     "tmpfs": ignored_by_docker(r.one_or_list_of(read_tmpfs)),
     "build": ignored("a deploy builds nothing; build and push the image first"),
-    "container_name": ignored("a task is named after its service and slot"),
+    "container_name": by_defaults(ignored("it resolves only with --defaults 0.4.0"), r.read_text),
     "domainname": ignored("a service has only a hostname"),
-    "expose": ignored("services on one network reach all of each other's ports"),
+    "expose": read_needless,
     "external_links": _read_links,
-    "links": _read_links,
+    "links": by_defaults(_read_links, TEXTS),
     "cgroup_parent": refused("the node chooses the cgroups of tasks"),
     "credential_spec": refused("it is for Windows containers", even_if_docker_ignores=True),
     "mac_address": refused(_NO_FIXED_ADDRESS),
@@ -248,7 +265,6 @@ _COMPOSE_KEYS: Final[dict[str, r.Reader]] = {
     "cpus": r.read_nano_cpus,
     "device_cgroup_rules": TEXTS,
     "dns_opt": TEXTS,
-    "extends": r.short_or_long(r.shorthand_for("service"), _EXTENDS),
     "gpus": read_gpus,
     "group_add": TEXTS,
     "label_file": r.one_or_list_of(r.shorthand_for("path", r.read_path)),
@@ -262,10 +278,10 @@ _COMPOSE_KEYS: Final[dict[str, r.Reader]] = {
     "scale": r.read_count,
     "uts": read_namespace,
     "annotations": ignored("a service has only labels"),
-    "attach": ignored("a deploy shows no logs"),
+    "attach": read_needless,
     "cpu_shares": ignored("tasks have equal weights; see deploy.resources.reservations"),
-    "develop": ignored("it is for docker compose watch"),
-    "pull_policy": ignored("each node pulls the image that the deploy has resolved"),
+    "develop": read_needless,
+    "pull_policy": ignored("each node pulls the image that the deploy has resolved", "always"),
     "pull_refresh_after": ignored("each node pulls the image that the deploy has resolved"),
     "blkio_config": refused("a service has no limits on block devices"),
     "cpu_count": refused(_USE_CPUS, "0"),
@@ -288,7 +304,9 @@ _COMPOSE_KEYS: Final[dict[str, r.Reader]] = {
 }
 
 _read_service_keys: Final = r.section_of(
-    _STACK_KEYS | {key: compose_only(read) for key, read in _COMPOSE_KEYS.items()}
+    _STACK_KEYS
+    | {key: compose_only(read) for key, read in _COMPOSE_KEYS.items()}
+    | {"extends": selects_compose(r.short_or_long(r.shorthand_for("service"), _EXTENDS))}
 )
 
 

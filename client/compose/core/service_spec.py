@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from msgspec.structs import replace
+
 from api import publish_address
+from api.compose_labels import EARLY_NAMES
 from api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig
 from api.types.nodes import Platform
 from api.types.objects import Driver
@@ -28,8 +31,10 @@ from api.types.services import (
 from api.types.stacks import IMAGE_LABEL
 from api.types.tasks import Placement, PlacementPreference, RestartPolicy, SpreadOver, TaskSpec
 from client.compose.core import dependencies
+from client.compose.core.braces import protect_container
 from client.compose.core.container_spec import convert_container
 from client.compose.core.host_access import convert_host_access
+from client.compose.core.life_cycle import allow_exit, allow_slow_start
 from client.compose.core.namespace import DEFAULT_NETWORK, PREDEFINED_NETWORKS, Namespace
 from client.compose.core.ports import convert_ports, list_publish_addresses
 from client.compose.core.report import Report
@@ -44,22 +49,24 @@ def convert_service(
     contents: Mapping[str, bytes],
     conditions: Mapping[str, str],
     must_complete: bool,
+    aliases: Mapping[str, list[str]],
 ) -> ServiceSpec:
     """Return the spec of a service.
 
     conditions: the service's dependencies. must_complete: another service waits for its end.
+    aliases: its further names, by network.
     """
     report = namespace.report
     deploy, logging = service.get("deploy", {}), service.get("logging")
-    return ServiceSpec(
-        Name=namespace.qualify(name),
+    spec = ServiceSpec(
+        Name=namespace.name_service(name),
         Labels=_convert_labels(service, namespace, conditions),
         TaskTemplate=TaskSpec(
             ContainerSpec=convert_container(service, namespace, contents),
             Resources=_convert_resources(service, report),
             RestartPolicy=_convert_restart(service, report),
             Placement=_convert_placement(service),
-            Networks=_convert_networks(name, service, namespace),
+            Networks=_convert_networks(name, service, namespace, aliases),
             LogDriver=None
             if logging is None
             else Driver(logging.get("driver", ""), dict(logging.get("options", {}))),
@@ -71,6 +78,18 @@ def convert_service(
             Mode=deploy.get("endpoint_mode", ""), Ports=convert_ports(service.get("ports", ()))
         ),
     )
+    return _with_compose_behavior(spec, service) if report.acts_as_compose else spec
+
+
+def _with_compose_behavior(spec: ServiceSpec, service: Section) -> ServiceSpec:
+    """Return a spec with the settings under which a swarm treats it as Compose would."""
+    assert spec.TaskTemplate.ContainerSpec is not None
+    container = protect_container(spec.TaskTemplate.ContainerSpec)
+    if "start_period" not in service.get("healthcheck", ()):
+        container = replace(container, Healthcheck=allow_slow_start(container.Healthcheck))
+    template = replace(spec.TaskTemplate, ContainerSpec=container)
+    labels = {EARLY_NAMES: "auto", **spec.Labels}
+    return allow_exit(replace(spec, Labels=labels, TaskTemplate=template))
 
 
 def _convert_labels(
@@ -78,6 +97,8 @@ def _convert_labels(
 ) -> dict[str, str]:
     labels = namespace.add_label(service.get("deploy", {}).get("labels", {}))
     labels[IMAGE_LABEL] = service.get("image", "")
+    prefix = namespace.qualify("")
+    conditions = {namespace.name_service(k).removeprefix(prefix): v for k, v in conditions.items()}
     additions = {
         dependencies.LABEL: dependencies.list_label_entries(
             conditions, labels.get(dependencies.LABEL, "")
@@ -162,7 +183,7 @@ def _convert_restart(service: Section, report: Report) -> RestartPolicy | None:
     policy = service.get("deploy", {}).get("restart_policy")
     name, _, attempts = service.get("restart", "").partition(":")
     if policy is not None:
-        if name:
+        if name and not report.acts_as_compose:
             report.warn(service.locate("restart"), "ignored: deploy.restart_policy replaces it")
         return RestartPolicy(
             Condition=policy.get("condition", ""),
@@ -172,7 +193,7 @@ def _convert_restart(service: Section, report: Report) -> RestartPolicy | None:
         )
     if name == "on-failure":
         return RestartPolicy(Condition=name, MaxAttempts=int(attempts or 0))
-    if name == "no" and not report.is_compose:
+    if name == "no" and not (report.is_compose or report.acts_as_compose):
         report.warn_of_dialect(service.locate("restart"), "ignored, so tasks restart")
         return None
     return RestartPolicy(Condition="none" if name == "no" else "any") if name else None
@@ -213,7 +234,7 @@ def get_attachments(service: Section) -> Mapping[str, Section]:
 
 
 def _convert_networks(
-    name: str, service: Section, namespace: Namespace
+    name: str, service: Section, namespace: Namespace, aliases: Mapping[str, list[str]]
 ) -> list[NetworkAttachmentConfig]:
     if "network_mode" in service:
         if service.get("networks"):
@@ -223,11 +244,13 @@ def _convert_networks(
     attachments = []
     for key, attachment in get_attachments(service).items():
         target, _ = namespace.find("networks", key, attachment.location)
-        own_name = [] if target in PREDEFINED_NETWORKS else [name]
+        written = attachment.get("aliases", [])
+        further = [alias for alias in aliases.get(key, ()) if alias not in written]
+        own_names = [] if target in PREDEFINED_NETWORKS else [*further, name]
         attachments.append(
             NetworkAttachmentConfig(
                 Target=target,
-                Aliases=attachment.get("aliases", []) + own_name,
+                Aliases=written + own_names,
                 DriverOpts=dict(attachment.get("driver_opts", {})),
             )
         )

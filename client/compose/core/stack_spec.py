@@ -12,6 +12,7 @@ from api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 from api.types.objects import Driver
 from api.types.secrets import SecretSpec
 from api.types.stacks import StackSpec
+from client.compose.core.aliases import collect_aliases
 from client.compose.core.dependencies import COMPLETE, is_active, resolve_dependencies
 from client.compose.core.namespace import PREDEFINED_NETWORKS, Namespace
 from client.compose.core.report import Report
@@ -69,6 +70,8 @@ def convert_stack(
             _check_external(definition, kind, report)
     graph = resolve_dependencies(services, inactive, report)
     jobs = {name for targets in graph.values() for name in targets if targets[name] == COMPLETE}
+    joined = {name: get_attachments(service) for name, service in services.items()}
+    aliases = collect_aliases(services, joined, report)
     service_specs = [
         convert_service(
             name,
@@ -77,11 +80,12 @@ def convert_stack(
             contents=contents,
             conditions=graph[name],
             must_complete=name in jobs,
+            aliases=aliases[name],
         )
         for name, service in services.items()
     ]
     report.check()
-    used_networks = {key for service in services.values() for key in get_attachments(service)}
+    used_networks = {key for keys in joined.values() for key in keys}
     networks, external_networks = _partition(namespace, "networks", used_networks)
     secrets, _ = _partition(namespace, "secrets", model["secrets"])
     configs, _ = _partition(namespace, "configs", model["configs"])

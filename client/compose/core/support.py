@@ -13,10 +13,30 @@ def compose_only(read: Reader) -> Reader:
     """Mark a key or form that `docker stack deploy` rejects. It selects Compose's dialect."""
 
     def read_in_compose_dialect(value: Value) -> Any:
+        with value.report.read_compose_key():
+            return read(value)
+
+    return read_in_compose_dialect
+
+
+def selects_compose(read: Reader) -> Reader:
+    """Mark a key that needs Compose's dialect for all files, whatever the stack has stored."""
+
+    def read_in_compose_dialect(value: Value) -> Any:
         value.report.require_compose()
         return read(value)
 
     return read_in_compose_dialect
+
+
+def by_defaults(old: Reader, new: Reader) -> Reader:
+    """Return a reader that gives a key to `new` in a stack with the defaults 0.4.0."""
+    return lambda value: (new if value.report.acts_as_compose else old)(value)
+
+
+def read_needless(_value: Value) -> Unsupported:
+    """Read a key whose purpose a stack fulfils anyway, or that does not concern a deploy."""
+    return Unsupported()
 
 
 def ignored_by_docker(read: Reader, *defaults: str) -> Reader:

@@ -35,16 +35,18 @@ def build_hosts_file(
     `gateway`.
     Errors:  InvalidArgument as `parse_extra_host`, and for host-gateway without a `gateway`.
     """
-    lines = list(_LOOPBACK_HOSTS)
+    lines, own_lines = list(_LOOPBACK_HOSTS), []
+    own_addresses = [address for address in addresses if address]
     for entry in extra_hosts:
         name, address = parse_extra_host(entry)
         address = gateway if address == HOST_GATEWAY else address
         if not address:
             raise InvalidArgument("unable to derive the IP value for host-gateway")
-        lines.append(f"{address}\t{name}")
+        # The first line of an address decides its reverse lookup, which must yield the host name.
+        (own_lines if address in own_addresses else lines).append(f"{address}\t{name}")
     names = _format_host_names(hostname, domainname)
-    lines += [f"{address}\t{names}" for address in addresses if address]
-    return "\n".join(lines) + "\n"
+    lines += [f"{address}\t{names}" for address in own_addresses]
+    return "\n".join([*lines, *own_lines]) + "\n"
 
 
 def with_addresses(text: str, hostname: str, domainname: str, addresses: Iterable[str]) -> str:

@@ -3,7 +3,8 @@
 A *member* is a task, node or HTTP gateway with an address on a network. A *target* is a task that
 its service's load balancer may send connections to. A task is a member from its assignment until
 it ends, but a target only while it is healthy and its desired state is running. Nodes therefore
-know its address before the first connection, and until after the last.
+know its address before the first connection, and until after the last. With `skep.dns.early`,
+starting tasks stand in while a service has no target.
 
 This is where the canary weight of a rollout reaches the nodes: `build_overlay_service` puts each
 target's weight (see `rollout/traffic.py`) into `OverlayService.targets`, and the weights for the
@@ -14,8 +15,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from api.compose_labels import EARLY_NAMES, is_on
 from api.types.cluster_networks import PortConfig, PublishMode
-from api.types.gateway import gateway_id
+from api.types.gateway import PORT_LABEL, gateway_id
 from api.types.overlay import Member, OverlayService
 from api.types.tasks import UNHEALTHY, TaskState
 from manager.access.core.placement import find_hidden_alias
@@ -57,6 +59,35 @@ def is_target_of(view: View, task: Task, service_id: str, network_id: str) -> bo
     is_attached = any(network.network_id == network_id for network in task.networks)
     is_eligible = is_attached and task.service_id == service_id and is_target(task)
     return is_eligible and is_up(view.nodes.get(task.node_id))
+
+
+def has_early_targets(service: Service | None, network: Network) -> bool:
+    """Return whether a service's starting tasks get its connections while no task is healthy.
+
+    Published ports and the gateway wait for a healthy task all the same.
+    """
+    return (
+        service is not None
+        and is_on(service.spec.Labels, EARLY_NAMES)
+        and not network.spec.Ingress
+        and PORT_LABEL not in service.spec.Labels
+    )
+
+
+def is_starting(task: Task) -> bool:
+    """Return whether a task's container starts, or has yet to pass its health check."""
+    return task.status.State is TaskState.STARTING and task.desired_state <= TaskState.COMPLETE
+
+
+def list_early_targets(view: View, service: Service, network_id: str) -> list[Task]:
+    """Return the starting tasks of a service on a network, by id."""
+    return [
+        task
+        for task in sorted(view.tasks.by(service=service.id), key=lambda task: task.id)
+        if is_starting(task)
+        and any(network.network_id == network_id for network in task.networks)
+        and is_up(view.nodes.get(task.node_id))
+    ]
 
 
 def build_network_member(view: View, network_id: str, member_id: str) -> Member | None:
@@ -101,6 +132,8 @@ def build_overlay_service(
     if side:
         return None if network.spec.Ingress else _build_side(view, service, endpoint_id, tasks)
     targets = compute_target_weights(view, service, tasks)
+    if not targets and has_early_targets(service, network):
+        targets = {task.id: 1 for task in list_early_targets(view, service, network.id)}
     addresses = group_vip_addresses(service.endpoint.VirtualIPs).get(network.id, ())
     route = build_route(view, service, network, targets)
     if not targets and not addresses and (route is None or not route.hosts):

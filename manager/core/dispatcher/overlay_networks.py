@@ -11,8 +11,8 @@ reads the whole service with its canary and stable sides, because all weights ma
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
-from itertools import chain
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import chain, islice
 
 from api.node_networks import is_node_local
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
@@ -20,7 +20,9 @@ from manager.core.cluster_network import network_to_api
 from manager.core.dispatcher.network_members import (
     build_network_member,
     build_overlay_service,
+    has_early_targets,
     is_member,
+    is_starting,
     is_target_of,
 )
 from manager.core.dispatcher.overlay_feed import CurrentValues, Feed
@@ -157,7 +159,11 @@ def _read_services(
             yield
         has_other_targets = not weights.keys() >= feed.targets[service_id].keys()
         has_targets = has_other_targets or any(weights.values())
-        if not has_targets and not feed.services[service_id].addresses:
+        if has_early_targets(view.services.get(service_id), network) and not _keeps_target(
+            view, network, service_id, feed.targets[service_id]
+        ):
+            whole_ids.add(service_id)  # starting tasks may begin or cease to stand in
+        elif not has_targets and not feed.services[service_id].addresses:
             whole_ids.add(service_id)  # it may have to be removed
         else:
             current.targets[service_id] = weights
@@ -173,6 +179,14 @@ def _read_services(
         if service is not None:
             dirty.members.update(id_ for id_ in service.targets if id_ not in feed.members)
         yield
+
+
+def _keeps_target(view: View, network: Network, service_id: str, sent_ids: Iterable[str]) -> bool:
+    """Return whether the feed's targets are healthy ones, of which at least one still is."""
+    tasks = [*filter(None, map(view.tasks.get, islice(sent_ids, _TASKS_PER_STEP)))]
+    return not any(map(is_starting, tasks)) and any(
+        is_target_of(view, task, service_id, network.id) for task in tasks
+    )
 
 
 def _read_targets(

@@ -10,11 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+from api.compose_labels import EARLY_NAMES, is_on
 from api.types.gateway import gateway_id
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.allocator.vips import list_service_networks
 from manager.core.dispatcher.member_names import get_container_id, has_hostname, has_slot_names
-from manager.core.dispatcher.network_members import is_member, is_target
+from manager.core.dispatcher.network_members import is_member, is_starting, is_target
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -139,4 +140,5 @@ def _overlay_fields(task: Task | None) -> tuple[object, ...]:
         return ()
     attachments = [(network.addresses, network.aliases) for network in task.networks]
     names = get_container_id(task), has_hostname(task), has_slot_names(task)
-    return task.node_id, is_target(task), attachments, names
+    is_early = is_starting(task) and is_on(task.service_labels, EARLY_NAMES)
+    return task.node_id, is_target(task), is_early, attachments, names

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from api.types.access import Entitlement
 from api.types.assignments import Confinement
 from api.types.cluster_networks import NetworkSpec
+from api.types.projects import StackProject
 from api.types.services import ServiceSpec
 from api.types.stacks import DeployPhase, DeployState, FailedTask, StackDefaults, StackDeployRequest
 from manager.core.objects.meta import StoredObject
@@ -91,6 +92,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     errors:    the errors of the tasks that made the deploy fail.
     failed_tasks:  some of those tasks, with their last output.
     defaults:  the stack's defaults from this revision on, whatever its result.
+    project:   what clients remember of its files, likewise.
     step:      the step that the deploy is in, or ended in; None before the first of several, and
                if it has only one.
 
@@ -127,6 +129,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     deadline_ns: int = 0
     entitlements: list[Entitlement] | None = None
     defaults: StackDefaults = StackDefaults.V0_3
+    project: StackProject | None = None
     step: DeployStep | None = None
     next_steps: list[DeployStep] = field(default_factory=list)
     confinement: Confinement = Confinement.NONE

@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from api.types.nodes import NodeAvailability
 from api.types.services import FailureAction, UpdateState, UpdateStatus
 from api.types.tasks import TaskState
+from manager.core.completion import has_completed
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import RollBack, SetUpdateStatus
@@ -301,7 +302,7 @@ def _has_ended(task: Task) -> bool:
 def _failed_early(task: Task, policy: UpdateSettings) -> bool:
     if task.reload is not None:
         return has_reload_failed(task, policy.monitor_ns)
-    if not _has_ended(task):
+    if not _has_ended(task) or has_completed(task):
         return False
     return not task.running_ns or task.ended_ns - task.running_ns <= policy.monitor_ns
 

@@ -58,6 +58,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "message": 4,
         "commit": 4,
         "defaults": 4,
+        "project": 4,
     },
     Volume: {"publications": 3, "open_call": 3, "error": 3},
     TaskStatus: {"Reload": 3},

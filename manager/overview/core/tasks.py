@@ -13,6 +13,7 @@ from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
 from api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, TaskState
 from manager.claims.core.labels import is_stateful
+from manager.core.completion import has_completed
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -85,7 +86,12 @@ def _check_slots(
     node_ids = set(list_eligible_node_ids(view, service)) if is_global(service) else None
     unsteady = None if known is None else _list_slot_tasks(view, service, known.other_slots)
     slots = group_slot_histories(view, service, node_ids, unsteady).values()
-    unfilled = [tasks for tasks in slots if not any(_is_fine(view, t, now_ns) for t in tasks)]
+    unfilled = [
+        tasks
+        for tasks in slots
+        if not any(_is_fine(view, t, now_ns) for t in tasks)
+        and not has_completed(max(tasks, key=lambda task: task.meta.created_ns))
+    ]
     running = len(slots) - len(unfilled) + (0 if known is None else known.steady_count)
     wanted = len(slots)
     if service.job is None:

@@ -7,7 +7,10 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
+import msgspec
+
 from api.errors import InvalidArgument
+from api.types.projects import MAX_PROJECT_BYTES, StackProject
 from api.types.stacks import StackSpec
 from manager.core.dependencies import (
     LABEL,
@@ -53,6 +56,12 @@ def check_stack_spec(spec: StackSpec) -> None:
     replicas = sum(n for n in map(get_replicas, spec.Services) if n <= REPLICA_LIMIT)
     if replicas > REPLICA_LIMIT:
         raise InvalidArgument(f"the stack has {replicas} replicas: the limit is {REPLICA_LIMIT}")
+
+
+def check_project(project: StackProject) -> None:
+    """Reject a project that is too large to keep in each revision. Errors: InvalidArgument."""
+    if len(msgspec.json.encode(project)) > MAX_PROJECT_BYTES:
+        raise InvalidArgument(f"the stack's Project is larger than {MAX_PROJECT_BYTES >> 10} KiB")
 
 
 def check_deadline(deadline_ns: int) -> None:

@@ -7,7 +7,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.stacks import DeployState, StackDefaults
+from api.types.projects import StackProject
+from api.types.stacks import DeployState, StackDefaults, StackSettings
 from manager.core.features import STACK_DEFAULTS
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision, StackSnapshot
@@ -37,6 +38,16 @@ def get_defaults(view: View | Transaction, stack: str) -> StackDefaults:
         return latest.defaults
     is_new = view.schema >= STACK_DEFAULTS.schema and not list_services(view, stack)
     return StackDefaults.V0_4 if is_new else StackDefaults.V0_3
+
+
+def get_settings(view: View | Transaction, stack: str) -> StackSettings:
+    """Return what a client needs in order to read a stack's files."""
+    latest = find_latest(view, stack)
+    return StackSettings(
+        Defaults=get_defaults(view, stack),
+        IsNew=latest is None and not list_services(view, stack),
+        Project=(latest and latest.project) or StackProject(),
+    )
 
 
 def find_matching(

@@ -137,7 +137,7 @@ def test_variable_that_is_not_utf_8_is_refused(folder: Folder) -> None:
 
 
 def test_anchor_with_many_aliases_is_reported_once(folder: Folder) -> None:
-    loaded = folder.load("services:\n  a: &a {image: app, build: ., expose: [1]}\n  b: *a")
+    loaded = folder.load("services:\n  a: &a {image: app, build: ., domainname: a}\n  b: *a")
 
     assert len(loaded.warnings) == 2
 

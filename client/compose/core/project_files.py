@@ -1,0 +1,99 @@
+"""Decide which files of a project can travel to the nodes, and which of them are secrets.
+
+A config is a read-only copy for each task, so nothing that a container changes may become one.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+MAX_FILE_BYTES: Final = 500 * 1024 - 1  # the limit of a secret
+MAX_FOLDER_FILES: Final = 64
+# A deploy is one change of the cluster's state, which also has the specs.
+MAX_STACK_FILES: Final = 200
+MAX_STACK_BYTES: Final = 768 * 1024
+
+_STATE_NAME: Final = re.compile(r".*\.(db|sqlite3?|log|pid|lock|rdb|aof)|acme\.json|sentinel\.conf")
+_STATE_TARGET: Final = re.compile(r".*/data/.*\.(json|csv|txt)|/var/(log|spool)/.*")
+_SETTINGS_FOLDER: Final = re.compile(
+    r".*\.d|(.*[-_])?init([-_].*|db)?|conf|configs?|certs?|ssl|tls|secrets|keys|scripts|sql|migrations|templates"
+    r"|provisioning|dashboards|html|htdocs"
+)
+_SETTINGS_TARGET: Final = re.compile(r"/docker-entrypoint.*|(/usr/local)?/etc/.+")
+# Images that keep their state beside their settings.
+_STATE_FOLDER: Final = re.compile(
+    r"/config|/data|/var/www/html|/etc/(letsencrypt|pihole|gitlab|wireguard|openvpn)(/.*)?"
+)
+_SECRET_PATH: Final = re.compile(
+    r"(^|/)(\.env[^/]*|id_[a-z0-9]+|\.?htpasswd|\.pgpass|\.netrc|\.npmrc)$"
+    r"|\.(env|key|p12|pfx|jks|keystore|keytab)$|secret|passw|credential|token|keyfile"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class LocalFile:
+    """A regular file on the client's machine."""
+
+    data: bytes = field(repr=False)
+    mode: int
+    uid: int
+    gid: int
+
+    @property
+    def is_private(self) -> bool:
+        """Whether only its owner or group may read it."""
+        return not self.mode & 0o004
+
+    @property
+    def is_text(self) -> bool:
+        """Whether it looks like text."""
+        return b"\0" not in self.data
+
+
+@dataclass(frozen=True, slots=True)
+class LocalTree:
+    """The source of a bind mount on the client's machine.
+
+    files:    by their paths in the folder; a single file has the path "".
+    folders:  the paths of the folders in it.
+    obstacle: why it cannot travel, however it is mounted.
+    """
+
+    is_folder: bool
+    files: Mapping[str, LocalFile] = field(default_factory=dict)
+    folders: tuple[str, ...] = ()
+    obstacle: str = ""
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether it is a folder without a file."""
+        return self.is_folder and not self.files and not self.obstacle
+
+
+def is_secret(path: str, file: LocalFile) -> bool:
+    """Return whether a file may hold a credential. `path` is relative to the project."""
+    return file.is_private or b"PRIVATE KEY" in file.data or bool(_SECRET_PATH.search(path.lower()))
+
+
+def is_only_read(path: str, target: str, tree: LocalTree) -> bool:
+    """Return whether a source that is mounted without `ro` or `rw` plainly holds settings."""
+    if not tree.is_folder:
+        file = tree.files[""]
+        is_settings = bool(file.data) and (file.is_text or is_secret(path, file))
+        is_state = _is_state(path) or _STATE_TARGET.fullmatch(target)
+        return target.startswith("/docker-entrypoint") or (is_settings and not is_state)
+    if target.startswith("/docker-entrypoint"):
+        return True
+    if _STATE_FOLDER.fullmatch(target) or path == "." or any(map(_is_state, tree.files)):
+        return False
+    return bool(_SETTINGS_TARGET.fullmatch(target)) or any(
+        _SETTINGS_FOLDER.fullmatch(posixpath.basename(name).lower()) for name in (path, target)
+    )
+
+
+def _is_state(path: str) -> bool:
+    return bool(_STATE_NAME.fullmatch(posixpath.basename(path).lower()))
