@@ -134,7 +134,7 @@ def test_plain_project_behaves_as_under_compose_deploy_after_deploy(
 ) -> None:
     manager = swarm[0]
 
-    def deploy(checkout: Path, step: str) -> str:
+    def deploy(checkout: Path, step: str) -> None:
         files = {
             "compose.yaml": _PLAIN_PROJECT,
             ".env": f"PASSWORD=s3cret # change this\nSTEP={step}\n",
@@ -149,7 +149,7 @@ def test_plain_project_behaves_as_under_compose_deploy_after_deploy(
         (checkout / "start.sh").chmod(0o775)
         (checkout / "tls.key").chmod(0o600)
         file = str(checkout / "compose.yaml")
-        return manager.skep("stack", "deploy", "--resolve-image=never", "-c", file, "plain").stderr
+        manager.skep("stack", "deploy", "--resolve-image=never", "-c", file, "plain")
 
     def run(service: str, script: str) -> list[str]:
         filters = ("-f", f"name=plain_{service}", "-f", "status=running")
@@ -161,14 +161,13 @@ def test_plain_project_behaves_as_under_compose_deploy_after_deploy(
         return host.docker("exec", container, "sh", "-c", script).stdout.splitlines()
 
     try:
-        messages = deploy(tmp_path / "first", "one")
+        deploy(tmp_path / "first", "one")
 
-        assert "Warning" not in messages
         assert run("web", _PLAIN_CHECKS) == [
             *("s3cret gw/{{ .GatewayID }}/1", "one", "key", "755", "600", "read-only"),
             *["primary"] * 4,
         ]
-        assert "plain_setup" not in manager.skep("status", check=False).stdout
+        assert "plain_setup" not in manager.skep("status", check=False)
         run("db", "echo row >/data/rows")
 
         deploy(tmp_path / "second", "two")

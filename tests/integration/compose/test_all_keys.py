@@ -108,4 +108,6 @@ def test_every_key_of_the_specification_has_an_effect_or_is_named() -> None:
         )
     }
 
-    assert dropped == {("version",)}  # it is obsolete
+    # `version` is obsolete. The others need no action: all ports are open, or `up` alone uses them.
+    needless = {("services", "*", key) for key in ("attach", "develop", "expose")}
+    assert dropped == {("version",), *needless}

@@ -10,6 +10,7 @@ import pytest
 
 from api.types.container_spec import ContainerSpec
 from api.types.services import ServiceSpec
+from api.types.stacks import StackDefaults, StackSettings
 from client.compose.errors import ComposeError
 from client.compose.load import LoadedStack, load_stack
 
@@ -30,6 +31,16 @@ class Folder:
     ) -> LoadedStack:
         self.write("compose.yaml", text)
         return load_stack([], "shop", shell or {}, cwd=self.path, **options)
+
+    def load_new(self, text: str, shell: Mapping[str, str] | None = None) -> LoadedStack:
+        """Load the file for a stack that does not exist."""
+        settings = StackSettings(Defaults=StackDefaults.V0_4, IsNew=True)
+        return self.load(text, shell, fetch_settings=lambda _: settings)
+
+    def load_after(self, deployed: LoadedStack, text: str) -> LoadedStack:
+        """Load the file for the stack of an earlier reading."""
+        settings = StackSettings(Defaults=StackDefaults.V0_4, Project=deployed.project)
+        return self.load(text, fetch_settings=lambda _: settings)
 
     def load_error(self, text: str | bytes, shell: Mapping[str, str] | None = None) -> str:
         with pytest.raises(ComposeError) as raised:
