@@ -329,6 +329,21 @@ CORRECTIONS: Final = (
         "is an error of `skep status`, and fails a deploy that is still in progress",
     ),
     _for_all_levels(
+        "`skep.depends_on` for a release that has run",
+        "holds back its restarts, moves and new replicas",
+        "holds back nothing",
+    ),
+    _for_all_levels(
+        "a stack's deploy that changes a job which others depend on",
+        "changes all services at once",
+        "changes the other services once the job has completed",
+    ),
+    _for_all_levels(
+        "a job that has not completed, in a stack's rollback",
+        "runs with its old spec",
+        "gets its old spec, does not run, and counts as complete",
+    ),
+    _for_all_levels(
         "the reason of a failed deploy",
         "is repeated in the progress, and for each task",
         "is printed once, above the failed tasks and their last output",

@@ -20,6 +20,7 @@ from api.types.stacks import (
     StackSpec,
 )
 from api.types.tasks import RestartCondition
+from manager.core.dependencies import Condition, meets_condition
 from manager.core.objects.service import Service
 from manager.core.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
 from manager.core.orchestrator.defaults import restart_policy
@@ -58,18 +59,22 @@ def divide_into_steps(
     graph = build_graph(changeset.stack, [service.spec for service in services.values()])
     if tx.schema < FIELDS[StackRevision]["next_steps"]:
         return _describe(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
-    steps = order_steps(graph, changed)
-    if not baseline.services:
-        # There is no release to protect, and the dependencies themselves order the tasks.
-        changeset.steps = steps if len(steps) > 1 else []
-        return _describe(tx, steps, changed)
+    # An earlier deploy, or another command, may have left a gate running.
+    running = [services[n] for n in sorted(graph.gates - changed.keys()) if changed]
+    running = [job for job in running if not meets_condition(tx, job, Condition.COMPLETE)]
+    steps = order_steps(graph, [*changed, *(job.spec.Name for job in running)])
+    if not baseline.services and (len(steps) == 1 or changeset.defaults is StackDefaults.V0_3):
+        # There is no release to protect, and scripts expect the services at once.
+        return _describe(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
     pulls = _plan_image_step(changeset, changed.values(), baseline)
-    phases = _describe(tx, [*pulls, *steps], changed)
+    phases = _describe(tx, [*pulls, *steps], changed | {job.spec.Name: job for job in running})
     if pulls or len(steps) > 1:
         early = _list_early_services(graph, changed, baseline)
         steps = _add_writes(changeset, request, steps, changed, early)
         changeset.target = take_snapshot(tx, changeset.stack, without_ids=changeset.pruned_ids)
         _undo_changes(changeset, request, services.keys() - changed.keys())
+        for job in running:
+            changeset.watch(job.id)
         changeset.steps = [*pulls, *(_with_versions(tx, step) for step in steps)]
     return phases
 
@@ -124,10 +129,13 @@ def _plan_image_step(
 def _list_early_services(
     graph: DependencyGraph, changed: dict[str, Service], baseline: StackSnapshot
 ) -> set[str]:
-    """Return the new services that a gate may need without saying so: it retries until they run."""
+    """Return the new services that a gate may need without saying so.
+
+    They start ahead of their step if the gate retries, or if no release runs yet.
+    """
     gates = graph.gates.intersection(changed)
     policies = (restart_policy(changed[name].spec.TaskTemplate) for name in gates)
-    if all(policy.condition is RestartCondition.NONE for policy in policies):
+    if baseline.services and all(policy.condition is RestartCondition.NONE for policy in policies):
         return set()
     new = changed.keys() - baseline.services.keys() - gates
     return {name for name in new if graph.list_needed([name]).intersection(changed) <= new - gates}
@@ -144,7 +152,7 @@ def _add_writes(
     unwritten = {(c.Kind, c.Name) for c in changeset.changes if c.Action != "remove"}
     result = []
     for step in steps:
-        services = [changed[name] for name in {*step.services, *early}]
+        services = [changed[name] for name in changed.keys() & {*step.services, *early}]
         keys = unwritten if step is steps[-1] else unwritten & _list_used(changeset.tx, services)
         checks = {
             name: changed[name].image_checks[-1]

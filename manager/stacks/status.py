@@ -48,6 +48,8 @@ def list_stacks(env: ClusterEnv) -> list[StackStatus]:
     now_ns = env.store.now_ns()
     services = view.services.by(label=NAMESPACE_LABEL)
     stacks = sorted({s.spec.Labels[NAMESPACE_LABEL] for s in services if not s.is_removed})
+    # A first deploy has no services while its images are pulled.
+    stacks = sorted({*stacks, *(r.stack for r in view.stack_revisions if r.has_pending_writes)})
     return [_describe(view, now_ns, stack, find_latest(view, stack), {}) for stack in stacks]
 
 

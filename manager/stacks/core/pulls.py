@@ -12,7 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from api.types.container_spec import ContainerSpec
-from api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
+from api.types.stacks import NAMESPACE_LABEL, ServiceState
 from api.types.tasks import TaskSpec, TaskState, TaskStatus
 from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
@@ -29,6 +29,7 @@ from process.times import to_api_time
 SLOW_NODE_NS: Final = 30 * SECOND_NS
 """How long a deploy waits for the other nodes once one node has an image."""
 
+_NAMED_NODES: Final = 3
 _MAX_TASKS: Final = 750
 """The tasks of all pulls are written in one log entry."""
 
@@ -78,9 +79,8 @@ def create_pull_tasks(tx: Transaction, revision: StackRevision, new_id: Callable
 def list_leftover_pull_tasks(view: View | Transaction, stack: str) -> list[Task]:
     """Return a stack's pull tasks that no deploy waits for."""
     latest = find_latest(view, stack)
-    is_pulling = latest is not None and latest.state is DeployState.DEPLOYING and latest.pulls
-    tasks = view.tasks.by(pull=stack)
-    return [t for t in tasks if not (latest and is_pulling and t.pull_for == latest.id)]
+    pulling_id = latest.id if latest is not None and latest.pulls else ""
+    return [task for task in view.tasks.by(pull=stack) if not _is_awaited(view, task, pulling_id)]
 
 
 def remove_leftover_pull_tasks(tx: Transaction, stack: str) -> None:
@@ -96,7 +96,7 @@ def assess_pulls(
     tasks = {
         (task.service_name, task.node_id): task
         for task in view.tasks.by(pull=revision.stack)
-        if task.pull_for == revision.id and may_keep_tasks(view.nodes.get(task.node_id))
+        if _is_awaited(view, task, revision.id)
     }
     patience_ns = min(SLOW_NODE_NS, revision.deadline_ns // 2)
     verdicts = {}
@@ -120,6 +120,11 @@ def assess_pulls(
     return verdicts
 
 
+def _is_awaited(view: View | Transaction, task: Task, revision_id: str) -> bool:
+    """Return whether a task pulls for this revision, on a node that is neither down nor drained."""
+    return task.pull_for == revision_id and may_keep_tasks(view.nodes.get(task.node_id))
+
+
 def _with_task_names(pulls: Iterable[ImagePull]) -> Iterator[tuple[ImagePull, str]]:
     """Yield each pull with the name of its tasks, which is that of the first equal pull."""
     names: dict[ImagePull, str] = {}
@@ -129,5 +134,6 @@ def _with_task_names(pulls: Iterable[ImagePull]) -> Iterator[tuple[ImagePull, st
 
 
 def _name_nodes(view: View | Transaction, tasks: Sequence[Task]) -> str:
-    first = view.nodes.require(tasks[0].node_id).display_name
-    return first if len(tasks) == 1 else f"{first} and {len(tasks) - 1} more"
+    names = sorted(view.nodes.require(task.node_id).display_name for task in tasks)
+    more = f" and {len(names) - _NAMED_NODES} more" if len(names) > _NAMED_NODES else ""
+    return ", ".join(names[:_NAMED_NODES]) + more

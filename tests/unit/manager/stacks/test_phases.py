@@ -16,7 +16,7 @@ from manager.cluster.secrets_and_configs import create_object, remove_object
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.stacks.status import inspect_stack
+from manager.stacks.status import inspect_stack, list_stacks
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import content_values, with_container
@@ -84,8 +84,12 @@ def list_pull_tasks(shop: Shop) -> list[Any]:
 class TestPlan:
     """The phases that a plan shows, and its checks of them."""
 
-    def test_first_deploy_is_ordered_and_has_no_images_phase(self, shop: Shop) -> None:
+    def test_first_deploy_without_jobs_has_one_phase(self, shop: Shop) -> None:
+        assert list_phases(shop, stack(service("web"))) == [(P.SERVICES, "web")]
+
+    def test_first_deploy_creates_the_database_before_its_job(self, shop: Shop) -> None:
         assert list_phases(shop, app("v1")) == [
+            (P.IMAGES, "db migrate web worker"),
             (P.DEPENDENCIES, "db"),
             (P.JOBS, "migrate"),
             (P.SERVICES, "web worker"),
@@ -113,7 +117,7 @@ class TestPlan:
             service("web", labels=needs("seed:complete")),
         )
 
-        assert list_phases(shop, spec) == [
+        assert list_phases(shop, spec)[1:] == [
             (P.JOBS, "a"),
             (P.JOBS, "b"),
             (P.DEPENDENCIES, "api"),
@@ -199,6 +203,18 @@ class TestJobs:
         assert shop.images["db"] == ["db2"]
         assert (shop.settle(), shop.images["db"]) == (S.ROLLED_BACK, ["db1"])
         assert read_state(shop, "web", "worker") == before
+
+    @pytest.mark.parametrize(("migration", "result"), [("v2", V2), (BROKEN, V1)])
+    def test_job_that_is_running_already_is_awaited(
+        self, shop: Shop, migration: str, result: list[str]
+    ) -> None:
+        shop.update("migrate", with_container(shop.get("migrate").spec, Image=migration))
+
+        start_until(shop, app("v2", migration=migration), P.JOBS)
+
+        assert shop.images["web"] == V1
+        shop.settle()
+        assert (shop.images["web"], list_runs(shop)) == (result, ["v1", migration])
 
     def test_unchanged_job_does_not_run_again(self, shop: Shop) -> None:
         assert shop.deploy(app("v2", migration="v1", db="db2")) is S.DEPLOYED
@@ -301,6 +317,28 @@ class TestJobs:
         assert shop.settle() is S.ROLLED_BACK
         assert shop.revision.Reason == "service shop_worker: secret not found: token"
         assert read_state(shop, "web", "worker") == before
+
+
+def test_first_job_finds_a_service_that_it_does_not_name(shop: Shop) -> None:
+    web = service("web", labels=needs("migrate:complete"))
+
+    start_until(shop, stack(service("db"), service("migrate", mode=job(1)), web), P.JOBS)
+
+    assert [*shop.images] == ["db", "migrate"]
+    assert shop.settle() is S.DEPLOYED
+
+
+def test_failed_first_job_leaves_nothing(shop: Shop) -> None:
+    assert shop.deploy(app("v1", migration=BROKEN)) is S.ROLLED_BACK
+    assert (shop.services, shop.secrets) == ([], {})
+
+
+def test_first_deploy_is_listed_while_it_pulls(shop: Shop) -> None:
+    shop.agents[NODES[0]].slow_images.add("v1")
+
+    shop.start(app("v1"))
+
+    assert [(s.Name, s.Revision.Phase) for s in list_stacks(shop.env)] == [("shop", P.IMAGES)]
 
 
 def test_stack_with_older_defaults_keeps_its_retries_but_is_protected(shop: Shop) -> None:
