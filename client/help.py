@@ -107,7 +107,7 @@ def _format_term(action: argparse.Action) -> str:
 
 
 def _format_usage(action: argparse.Action) -> str:
-    patterns = {"?": "[{}]", "*": "[{}...]", "+": "{}..."}
+    patterns = {"?": "[{}]", "*": "[{}...]", "+": "{}...", argparse.REMAINDER: "[{}...]"}
     return patterns.get(str(action.nargs), "{}").format(_format_term(action))
 
 

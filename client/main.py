@@ -10,7 +10,7 @@ import sys
 from collections.abc import Sequence
 
 from api.errors import SkepError, strip_rpc_prefix
-from client.command import UsageError
+from client.command import Command, UsageError
 from client.command_line import CommandParser, find_command
 from client.command_table import COMMANDS_OF_0_2, ROOT, Entry, load_command
 from client.connection.resolve import uses_current_context
@@ -48,20 +48,23 @@ def _run(words: Sequence[str]) -> int:
         return ExitCode.OK
     entry, flags, remaining = find_command(words)
     prog = f"skep {entry.name}".rstrip()
+    error_exit_code = None
     try:
         if entry.target:
-            return _run_command(entry, [*flags, *remaining])
+            command = load_command(entry)
+            error_exit_code = command.error_exit_code
+            return _run_command(entry, command, [*flags, *remaining])
         return _run_group(entry, remaining)
     except UsageError as error:
         print_error(f"{prog}: {error.message}\nSee `{prog} --help`.")
-        return ExitCode.USAGE
+        exit_code = ExitCode.USAGE
     except SkepError as error:
         print_error(f"{prog}: {strip_rpc_prefix(error.message)}")
-        return ExitCode.FAILED
+        exit_code = ExitCode.FAILED
+    return error_exit_code or exit_code
 
 
-def _run_command(entry: Entry, words: Sequence[str]) -> int:
-    command = load_command(entry)
+def _run_command(entry: Entry, command: Command, words: Sequence[str]) -> int:
     if command.parses_own_arguments:
         return command.run(argparse.Namespace(arguments=words))
     args = CommandParser(entry, command).parse_words(words)

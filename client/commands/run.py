@@ -5,12 +5,10 @@ from __future__ import annotations
 import argparse
 import os
 
-from api.errors import SkepError, strip_rpc_prefix
 from api.types.runs import OneOffRequest
 from client.command import Command, UsageError
 from client.connection.api_client import connect
 from client.exit_codes import ExitCode
-from client.output.terminal import print_error
 from client.running import streams
 from client.running.job import run_job
 from client.running.one_off import run_one_off
@@ -47,16 +45,6 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(args: argparse.Namespace) -> int:
-    try:
-        return _run_task_or_job(args)
-    except UsageError:
-        raise
-    except SkepError as error:
-        print_error(f"skep run: {strip_rpc_prefix(error.message)}")
-        return ExitCode.RUN_FAILED
-
-
-def _run_task_or_job(args: argparse.Namespace) -> int:
     service, _, slot = args.service.partition(".")
     command = args.command[1:] if args.command[:1] == ["--"] else args.command
     if command and command[0].startswith("-") and args.entrypoint is None:
@@ -104,4 +92,5 @@ RUN = Command(
     ),
     add_arguments=_add_arguments,
     run=_run,
+    error_exit_code=ExitCode.RUN_FAILED,
 )

@@ -6,8 +6,11 @@ import signal
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future, wait
 from contextlib import ExitStack, contextmanager, suppress
 from http import HTTPStatus
+
+import msgspec
 
 from api.errors import Conflict, SkepError, Unavailable
 from api.types.runs import LEASE_S, OneOffRequest, RunTask
@@ -20,6 +23,7 @@ from client.running.polling import REQUEST_TIMEOUT_S, PlacementWatch, poll, repo
 
 _RENEWAL_S = LEASE_S / 10
 _QUIET_WAIT_S = 5.0
+_EXIT_POLL_S = 0.1
 # How long the report of a task's end may follow the end of its output.
 _MAX_REPORT_DELAY_S = 30.0
 # A one-off task ends with its client, so nobody detaches. The default would hold back Ctrl-P.
@@ -38,6 +42,10 @@ def run_one_off(api: ApiClient, service: str, request: OneOffRequest) -> int:
         return session.run()
 
 
+class _Exit(msgspec.Struct):
+    StatusCode: int
+
+
 class _Session:
     """One task, from its creation to its removal."""
 
@@ -48,6 +56,7 @@ class _Session:
         self._stream: DaemonStream | None = None
         self._is_over = threading.Event()
         self._is_interrupted = False
+        self._exit: Future[int] = Future()
 
     def run(self) -> int:
         self._task = self._wait_until_ready()
@@ -55,12 +64,12 @@ class _Session:
             return report_end(self._task)
         try:
             self._copy_streams()
+            return self._wait_for_exit_code()
         except Unavailable:
             with suppress(SkepError):
                 if (task := self._renew()).Err and task.ExitCode is None:
                     return report_end(task)
             raise
-        return report_end(self._wait_until_ended())
 
     def keep_renewing(self) -> None:
         """Renew the lease, and end the streams of a task that will never send its last output."""
@@ -69,7 +78,7 @@ class _Session:
                 task = self._renew()
                 is_lost = task.State > TaskState.RUNNING and task.ExitCode is None
             except SkepError as error:
-                is_lost = _is_gone(error)
+                is_lost = _has_status(error, HTTPStatus.NOT_FOUND)
             if is_lost and self._stream is not None:
                 self._stream.close()
 
@@ -78,7 +87,7 @@ class _Session:
         try:
             self._post_to_task("remove")
         except SkepError as error:
-            if not _is_gone(error):
+            if not _has_status(error, HTTPStatus.NOT_FOUND):
                 print_warning(f"the managers will remove {self._task.Name}: {error.message}")
 
     def _wait_until_ready(self) -> RunTask:
@@ -98,6 +107,7 @@ class _Session:
         query = {"stream": 1, "stdout": 1, "stderr": 1, "stdin": int(request.OpenStdin)}
         with ExitStack() as stack:
             stream = self._attach(stack, query | {"detachKeys": _DETACH_KEYS})
+            self._watch_exit()
             retry(lambda: self._post_to_task("start"))
             self._stream = stream
             stack.enter_context(_handle_signal("SIGINT", self._interrupt))
@@ -126,14 +136,45 @@ class _Session:
                     raise
             time.sleep(0.1)
 
-    def _wait_until_ended(self) -> RunTask:
+    def _watch_exit(self) -> None:
+        """Wait for the container's exit on a second connection, which takes the output's way.
+
+        A cut stream can look like a complete one, but a cut response cannot.
+        """
+        path, stack = api_path("containers", self._task.ContainerID, "wait"), ExitStack()
+        request = self._api.open("POST", path, query={"condition": "next-exit"}, timeout_s=None)
+        response = stack.enter_context(request)
+
+        def read() -> None:
+            try:
+                with stack:
+                    body = response.read()
+                self._exit.set_result(msgspec.json.decode(body, type=_Exit).StatusCode)
+            except (SkepError, msgspec.DecodeError):
+                self._exit.set_exception(self._describe_loss())
+
+        _spawn(read)
+
+    def _wait_for_exit_code(self) -> int:
+        """Return the exit code once the output has ended. Errors: Unavailable if it was cut."""
         deadline_s = time.monotonic() + _MAX_REPORT_DELAY_S
-        for task in poll(self._renew):
-            if task.State > TaskState.RUNNING:
-                break
-            if time.monotonic() > deadline_s:
-                raise Unavailable(f"lost the connection to {task.Name} on node {task.Node}")
-        return task
+        while time.monotonic() < deadline_s:
+            code = self._exit.result() if wait([self._exit], _EXIT_POLL_S).done else None
+            try:  # only the managers know whether the command could start, and who stopped it
+                task = self._renew()
+            except SkepError:
+                if code is None:
+                    continue
+                return code
+            has_ended = task.State > TaskState.RUNNING
+            if has_ended and (code is not None or task.ExitCode is None):
+                return report_end(task)
+            if code is not None:
+                time.sleep(_EXIT_POLL_S)
+        raise self._describe_loss()
+
+    def _describe_loss(self) -> Unavailable:
+        return Unavailable(f"lost the connection to {self._task.Name} on node {self._task.Node}")
 
     def _interrupt(self, _number: int) -> None:
         """Pass the first Ctrl-C on to the command. The second ends this client, and so the task."""
@@ -154,11 +195,12 @@ class _Session:
         """Send a request that needs a running container, which may still be starting."""
         path = api_path("containers", self._task.ContainerID, verb)
         for _ in range(50):
-            with suppress(SkepError):
+            try:
                 self._api.call("POST", path, query=query, timeout_s=REQUEST_TIMEOUT_S)
-                return
-            if self._is_over.wait(0.2):
-                return
+            except SkepError as error:
+                if not _has_status(error, HTTPStatus.FORBIDDEN) and not self._is_over.wait(0.2):
+                    continue
+            return
 
     def _renew(self) -> RunTask:
         path = api_path("tasks", self._task.ID, "renew")
@@ -168,8 +210,8 @@ class _Session:
         self._api.call("POST", api_path("tasks", self._task.ID, verb), timeout_s=REQUEST_TIMEOUT_S)
 
 
-def _is_gone(error: SkepError) -> bool:
-    return isinstance(error, ErrorResponse) and error.http_status == HTTPStatus.NOT_FOUND
+def _has_status(error: SkepError, status: HTTPStatus) -> bool:
+    return isinstance(error, ErrorResponse) and error.http_status == status
 
 
 def _spawn(function: Callable[[], None]) -> None:

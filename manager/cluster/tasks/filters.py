@@ -114,11 +114,15 @@ class TaskFilters:
             and (not self._states or task.desired_state.value in self._states)
             and has_prefix(task.id, self._ids)
             and has_prefix(task.name, self._names)
-            and (not self._labels or has_labels(task.service_labels, self._labels))
+            and (not self._labels or self._has_labels(task))
             and (task.spec.Runtime or RuntimeType.CONTAINER) in self._runtimes
             and not task.pull_for
             and (not self._only_up_to_date or self._is_up_to_date(task))
         )
+
+    def _has_labels(self, task: Task) -> bool:
+        """Select as the filter `service` does, without one-off tasks: labels stand for stacks."""
+        return task.one_off is None and has_labels(task.service_labels, self._labels)
 
     def _is_up_to_date(self, task: Task) -> bool:
         service = self._view.services.get(task.service_id)

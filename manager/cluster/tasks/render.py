@@ -27,7 +27,9 @@ def to_api(task: StoredTask, view: View) -> Task:
         UpdatedAt=to_api_time(task.meta.updated_ns),
         Spec=task.spec,
         ServiceID=task.service_id,
-        Slot=task.api_slot,
+        Slot=0
+        if task.one_off
+        else task.api_slot,  # clients take a slot's newest task for its replica
         NodeID=task.node_id,
         Status=get_displayed_status(task, view),
         DesiredState=task.desired_state,

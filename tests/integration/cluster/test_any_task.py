@@ -299,9 +299,9 @@ def test_run_pipes_all_data_and_ends_with_the_exit_code(swarm: Cluster, follower
 
 
 def test_run_tells_its_own_failures_from_those_of_the_command(follower: Host) -> None:
-    commands = [("nothing", "true"), ("web",), ("web", "/etc/hosts"), ("web", "no-such-program")]
+    commands = [("-x", "web"), ("nothing", "true"), ("web",), ("web", "/etc/hosts"), ("web", "x")]
 
-    assert [run(follower, *command)[0] for command in commands] == [125, 125, 126, 127]
+    assert [run(follower, *command)[0] for command in commands] == [125, 125, 125, 126, 127]
 
 
 def test_run_has_a_terminal_with_its_size_and_ctrl_c(follower: Host) -> None:
@@ -397,13 +397,14 @@ def test_broken_streams_end_with_an_error(swarm: Cluster, follower: Host, fault:
     with (
         start_docker(follower, "exec", *script) as plain_exec,
         start_docker(follower, "exec", "-t", *script) as terminal_exec,
+        start_run(follower, "web", "sh", "-c", "echo tick; cat") as one_off,
         start_docker(follower, "logs", "-f", "web.1") as logs,
         start_docker(follower, "attach", "--no-stdin", "web.1") as attach,
         start_docker(follower, "cp", "web.1:/large", "-") as cp,
         start_port_forward(follower, "web.1", ":82") as port_forward,
         connect(*read_local_ports(port_forward, 82)) as forwarded,
     ):
-        processes = [plain_exec, terminal_exec, logs, attach, cp]
+        processes = [plain_exec, terminal_exec, one_off, logs, attach, cp]
         for process in processes:
             read_until(process.stdout, b"large" if process is cp else b"tick")
         forwarded.recv(1)
