@@ -41,6 +41,8 @@ class CommandParser(argparse.ArgumentParser):
     def parse_words(self, words: Sequence[str]) -> argparse.Namespace:
         """Parse the command's words. As for docker, flags may stand between the arguments."""
         args, unknown = self.parse_known_args(words)
+        if unknown and any(action.nargs == argparse.REMAINDER for action in self._actions):
+            self.error(f"unrecognized arguments: {' '.join(unknown)}")  # it cannot be intermixed
         # Only a second attempt: it formats the usage, and some Pythons let it ignore `--`.
         return self.parse_intermixed_args(words) if unknown else args
 

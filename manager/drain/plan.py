@@ -67,6 +67,8 @@ def _get_round(outcome: Outcome, task: Task) -> float:
 
 
 def _find_successor(after: View, task: Task) -> Task | None:
+    if task.one_off is not None:
+        return None
     slot = after.tasks.by(slot=slot_key(task.service_id, task.slot))
     others = (t for t in slot if t.id != task.id and t.desired_state <= TaskState.COMPLETE)
     return max(others, key=lambda other: other.meta.created_ns, default=None)
@@ -96,7 +98,8 @@ def _choose_action(
     if stop is None:
         return DrainAction.UNKNOWN, "the plan does not reach this far"
     if outcome.view.tasks.require(task.id).status.State is TaskState.COMPLETE:
-        return DrainAction.FINISH, "the job may finish until the deadline"
+        kind = "one-off task" if task.one_off else "job"
+        return DrainAction.FINISH, f"the {kind} may finish until the deadline"
     if successor is None or service is None:
         return DrainAction.STOP, "" if task.slot else "its service is global"
     if not successor.node_id:

@@ -152,13 +152,16 @@ class _Rehearsal:
 
     def _run_tasks(self, service_id: str, number: int) -> None:
         """Bring each task to its desired state. The stops come first, as they were decided."""
+        rows = self._view.tasks
         tasks = [
             task
-            for task in self._view.tasks.by(service=service_id)
+            for task in (*rows.by(service=service_id), *rows.by(one_off=service_id))
             if TaskState.PENDING < task.status.State <= TaskState.RUNNING
         ]
         for task in sorted(tasks, key=lambda task: task.desired_state <= TaskState.COMPLETE):
-            state = min(task.desired_state, TaskState.SHUTDOWN)
+            state = (
+                TaskState.COMPLETE if task.one_off else min(task.desired_state, TaskState.SHUTDOWN)
+            )
             is_leaving = task.node_id in self._node_ids
             if state is TaskState.COMPLETE and not is_leaving:
                 state = TaskState.RUNNING  # or else a long job would start all its tasks

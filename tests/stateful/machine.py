@@ -59,6 +59,7 @@ from tests.stateful import (
     gateway,
     generated,
     invariants,
+    one_offs,
     stacks,
     synced,
     trust,
@@ -492,6 +493,13 @@ class ClusterMachine(RuleBasedStateMachine):
             self.cluster.cut_off(node_id, loses_power=loses_power)
         self.cluster.wait(pause_s)
 
+    @has_services
+    @rule(pick=picks, pause_s=pauses)
+    def run_one_off(self, pick: int, pause_s: float) -> None:
+        """Start a one-off task, whose client is then killed."""
+        self.attempt(one_offs.start(self.cluster, self.pick(pick)), *one_offs.REFUSALS)
+        self.cluster.wait(pause_s)
+
     @rule(node_id=nodes, pause_s=pauses)
     def kill_tasks(self, node_id: str, pause_s: float) -> None:
         self.cluster.agents[node_id].kill_all()
@@ -519,6 +527,7 @@ class ClusterMachine(RuleBasedStateMachine):
         for node_id in NODES:
             cluster.reconnect(node_id)
             self.set_availability(node_id, "active", pause_s=0.1)
+        one_offs.wait_for_leases(cluster)
         quiet_s, deadline_s = 0, cluster.clock.now_s() + _CONVERGE_S
         while quiet_s < _QUIET_S:
             assert cluster.clock.now_s() < deadline_s, "the cluster does not come to rest"
@@ -533,6 +542,7 @@ class ClusterMachine(RuleBasedStateMachine):
         autoscale.check_load_is_met(cluster)
         synced.check_follows_vault(cluster)
         invariants.check_ending_leases_are_replaced(cluster)
+        one_offs.check_none_is_left(cluster)
         self.stack.check_at_rest()
         self.versions.check_at_rest()
         for service in cluster.services:

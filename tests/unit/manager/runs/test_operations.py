@@ -6,17 +6,21 @@ import pytest
 from msgspec.structs import replace
 
 from api.errors import Conflict, InvalidArgument
+from api.filters import Filters
 from api.types.access import Quota
 from api.types.claims import CLAIMED_VOLUMES_LABEL
 from api.types.nodes import DrainRequest
 from api.types.runs import LEASE_S, JobRunState, OneOffRequest
+from api.types.stacks import NAMESPACE_LABEL
 from api.types.tasks import TaskState
 from manager.cluster.networks.remove import remove_network
 from manager.cluster.services.remove import remove_service
+from manager.cluster.tasks.list import list_tasks
 from manager.core.dispatcher.member_names import list_dns_names
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.node_volume import NodeVolume, node_volume_id
 from manager.drain.operations import drain_node
+from manager.drain.plan import build_plan
 from manager.runs import operations
 from manager.runs.core.one_off import check_node
 from tests.stateful.invariants import live_tasks
@@ -282,6 +286,29 @@ def test_task_does_not_keep_a_network_that_its_service_has_left(runs) -> None:
     runs.call(remove_network(runs.env, "shop_net"))
 
     assert runs.renew(one_off, 3).Err == "one of its networks was removed"
+
+
+def test_plan_of_a_drain_does_not_move_the_task(runs) -> None:
+    runs.add()
+    one_off = runs.start_one_off()
+
+    plan = build_plan(runs.view, [one_off.node_id], DrainRequest(), runs.env.store.now_ns())
+
+    (move,) = (move for move in plan.Moves if one_off.id == move.ID)
+    assert (move.To, move.Reason) == ("", "the one-off task may finish until the deadline")
+    assert (len(plan.Moves), plan.Hazards) == (2, [])
+
+
+def test_task_is_in_the_list_of_its_node_only(runs) -> None:
+    runs.add()
+    one_off = runs.start_one_off()
+
+    def list_slots(name, value):
+        page = runs.call(list_tasks(runs.env, Filters({name: (value,)})))
+        return sorted(listed.Slot for listed in page.items)
+
+    assert list_slots("node", one_off.node_id) == [0, 1]
+    assert list_slots("service", WEB) == list_slots("label", f"{NAMESPACE_LABEL}=shop") == [1]
 
 
 def test_drain_waits_for_the_task_until_its_deadline(runs) -> None:
