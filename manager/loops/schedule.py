@@ -198,8 +198,10 @@ def create_scheduler(get_view: Callable[[], View]) -> Scheduler:
     """Return a scheduler without nodes and tasks, which reads other objects from a store."""
 
     def list_slot_tasks(task: Task) -> list[Task]:
-        if not task.service_id or not task.slot:
+        if not task.service_id:
             return []
+        if not task.slot:
+            return self._store.view().tasks.by(service=task.service_id, node=task.node_id)
         return get_view().tasks.by(slot=slot_key(task.service_id, task.slot))
 
     return Scheduler(

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from api.compatibility import DRAIN_ORDER
 from manager.access.core.placement import find_scope, restrict_nodes
 from manager.claims.core.labels import is_stateful
+from manager.claims.core.placement import pin_to_claim
 from manager.core.compatibility import is_withheld
 from manager.core.dependencies import LABEL as DEPENDS_ON_LABEL
 from manager.core.dependencies import describe_unmet_conditions
@@ -27,6 +28,8 @@ from manager.core.scheduler.requirements import list_cluster_mounts
 from manager.core.store.additions import FIELDS
 from manager.core.store.query import Rows, View
 from manager.core.store.tables import slot_key
+from manager.drain.core.lifecycle import is_moving_tasks
+from manager.stacks.core.order import explain_no_overlap, has_default_order
 
 DEFAULT_HISTORY_LIMIT = 5
 """The default of `--task-history-limit`: terminated tasks kept for each replica."""
@@ -55,6 +58,8 @@ def build_service_view(
         nodes = {node.id: node for node in restrict_nodes(view, service, nodes.values())}
     has_dependencies = DEPENDS_ON_LABEL in service.spec.Labels and not service.is_removed
     unmet = describe_unmet_conditions(view, service) if has_dependencies else ""
+    has_defaults = has_default_order(view, service.spec)
+    ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
     return ServiceView(
         service=service,
         tasks=tasks,
@@ -72,8 +77,19 @@ def build_service_view(
         may_store_reloads=view.schema >= FIELDS[Task]["reload"],
         may_store_crashes=view.schema >= FIELDS[Task]["crashes"],
         drains_stop_first=is_withheld(view, DRAIN_ORDER),
+        may_hand_over=view.schema >= FIELDS[Task]["replaced_task_id"],
+        overlaps_by_default=has_defaults and not explain_no_overlap(view, service),
+        waits_for_ports=has_defaults and any(port.Protocol in ("", "tcp") for port in ports),
+        pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
         omitted=omitted,
     )
+
+
+def _is_pinned(view: View, task: Task) -> bool:
+    """Return whether a task waits for a drained node, because that node has its data."""
+    if not task.slot or not is_refused_by_scheduler(task):
+        return False
+    return is_moving_tasks(view.nodes.get(pin_to_claim(view, task).node_id))
 
 
 def get_service(view: View, service_id: str) -> Service:

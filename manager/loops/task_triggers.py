@@ -49,7 +49,9 @@ class TaskTriggers:
         has_new_error = old is not None and task.status.Err != old.status.Err
         if (has_new_error or has_new_state) and is_being_drained:
             return True
-        if task.status.Message == LEASE_ENDING or task.ending_task_id:
+        is_replacing = bool(task.replaced_task_id) and task.desired_state is TaskState.READY
+        may_hand_over = is_replacing and (has_new_error or state >= TaskState.READY)
+        if task.status.Message == LEASE_ENDING or task.ending_task_id or may_hand_over:
             return True
         if has_new_error and state <= TaskState.ASSIGNED and self._is_updating(task.service_id):
             return True  # the update may have become blocked, or unblocked

@@ -8,7 +8,7 @@ from api.cluster_errors import ReferencesMissing
 from api.errors import Conflict
 from api.ids import new_object_id
 from api.types.services import ServiceSpec
-from api.types.stacks import FieldChange
+from api.types.stacks import FieldChange, StackDefaults
 from api.types.tasks import Placement
 from manager.autoscale.core.count import is_scaled_automatically, keep_count
 from manager.cluster.services.create import add_service
@@ -36,6 +36,7 @@ from manager.core.validate.services import check_service_spec
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.diff import diff_specs, keep_equivalent_tasks
 from manager.stacks.core.members import with_network_names
+from manager.stacks.core.order import keep_unset_order
 from manager.stacks.core.progress import has_stalled
 
 
@@ -48,6 +49,8 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     service = _find_service(changeset, saved.spec.Name)
     spec = replace(saved.spec, Labels=changeset.with_namespace(saved.spec.Labels))
     spec = normalize_spec(with_newest_contents(tx, spec))
+    if changeset.defaults is StackDefaults.V0_4:
+        spec = keep_unset_order(spec, saved.spec)
     stored = [] if service is None else [*filter(None, (service.spec, service.previous_spec))]
     changeset.warn(
         "service", spec.Name, check_service_spec(spec, stored, tx.nodes, level=get_level(tx))

@@ -38,6 +38,7 @@ class Disruptions:
             and _may_stay(before, task)
             and _may_stay(view, task)
         }
+        self._check_replacements(before, view)
         self._stopped = (self._stopped | stopped) & empty
         for service_id in {service_id for service_id, _ in stopped & empty}:
             spec = view.services.require(service_id).spec
@@ -46,6 +47,39 @@ class Disruptions:
             has_budget = BUDGET in spec.Labels and service_id not in view.rollouts
             if has_budget and count > max(int(spec.Labels[BUDGET]), 1):
                 self.violations.append(f"{count} slots of {spec.Name} were stopped together")
+
+    def _check_replacements(self, before: View, view: View) -> None:
+        """No serving task is stopped by choice before its slot's next task is ready to start."""
+        for task in view.tasks:
+            was_serving = _is_serving(before.tasks.get(task.id))
+            if not was_serving or task.desired_state is not TaskState.SHUTDOWN:
+                continue
+            successors = [
+                other
+                for other in view.tasks.by(service=task.service_id)
+                if (other.slot or other.node_id) == (task.slot or task.node_id)
+                and other.desired_state <= TaskState.RUNNING
+            ]
+            is_early = successors and all(t.status.State < TaskState.READY for t in successors)
+            if is_early and _must_wait(before, task) and _must_wait(view, task):
+                self.violations.append(f"{task.name} was stopped before its replacement was ready")
+
+
+def _must_wait(view: View, task: Task) -> bool:
+    """Return whether none of the documented exceptions lets a running task stop early."""
+    node = view.nodes.require(task.node_id)
+    is_drained = node.spec.Availability == "drain"
+    waits_in_drain = is_drained and node.drain is not None and node.drain.waits_for_jobs
+    mounts = task.spec.ContainerSpec.Mounts
+    rollout = view.rollouts.get(task.service_id)
+    return (
+        view.schema >= 4
+        and task.status.State is TaskState.RUNNING
+        and _may_stay(view, task)
+        and (not is_drained or (waits_in_drain and not mounts))
+        and not any(mount.Type == "cluster" for mount in mounts)
+        and (rollout is None or rollout.is_global)  # its end removes one of a slot's two sides
+    )
 
 
 def _slot(task: Task) -> Slot:

@@ -47,7 +47,7 @@ class ManagerMember(Struct, frozen=True, gc=False, kw_only=True):
 class NodeDrain(Struct, frozen=True, kw_only=True):
     """A node's last drain.
 
-    waits_for_jobs:  running tasks of jobs may finish until the deadline.
+    waits_for_jobs:  until the deadline, jobs may finish, and tasks wait for another node.
     forced:          the names of tasks that the deadline stopped.
     """
 

@@ -92,6 +92,7 @@ class Task(StoredObject, frozen=True, kw_only=True):
     `ending_task_id` is set if it replaces that task because a leased secret expires.
     `one_off` is set if it is no replica of its service, but runs a command: see `manager.runs`.
     `pull_for` is the id of a stack's revision, if the task only pulls an image for its deploy.
+    `replaced_task_id` is set if that task runs until this one can start, and then stops first.
     """
 
     spec: TaskSpec = field(default_factory=TaskSpec)
@@ -121,6 +122,7 @@ class Task(StoredObject, frozen=True, kw_only=True):
     pull_for: str = ""
     crashes: CrashCount | None = None
     one_off: OneOff | None = None
+    replaced_task_id: str = ""
 
     @property
     def name(self) -> str:

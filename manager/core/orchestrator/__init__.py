@@ -10,7 +10,8 @@ Invariants:
   starts the new one first, or when a task moves to balance the load (rebalance.py, move.py) or to
   leave a drained node (manager/drain), or when a leased secret expires (ending_leases.py).
 - A replacement is scheduled and pulls its image, then waits in READY until the restart delay has
-  elapsed and the old task has stopped.
+  elapsed and the old task has stopped. A healthy task is told to stop only once its replacement
+  has come that far (handover.py).
 - A displaced task (node down, gone, or drained past its deadline) is replaced immediately whatever
   its restart policy, and this does not count as a restart attempt.
 - A large service is reconciled without the slots that need no work (slot_index.py). A step that

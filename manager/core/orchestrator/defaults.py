@@ -33,7 +33,10 @@ class RestartSettings(Struct, frozen=True):
 
 
 class UpdateSettings(Struct, frozen=True):
-    """An update policy with defaults; parallelism 0 replaces all tasks at once."""
+    """An update policy with defaults; parallelism 0 replaces all tasks at once.
+
+    may_stop_first: start-first is only a default, and gives way if a node lacks the room for it.
+    """
 
     parallelism: int
     delay_ns: int
@@ -41,6 +44,7 @@ class UpdateSettings(Struct, frozen=True):
     monitor_ns: int
     max_failure_ratio: float
     is_start_first: bool
+    may_stop_first: bool = False
 
 
 def restart_policy(spec: TaskSpec) -> RestartSettings:
@@ -54,14 +58,19 @@ def restart_policy(spec: TaskSpec) -> RestartSettings:
     )
 
 
-def update_policy(spec: ServiceSpec, *, is_rollback: bool) -> UpdateSettings:
+def update_policy(
+    spec: ServiceSpec, *, is_rollback: bool, overlaps_by_default: bool = False
+) -> UpdateSettings:
     """Return a service's policy for updates or rollbacks."""
-    config = (spec.RollbackConfig if is_rollback else spec.UpdateConfig) or DEFAULT_UPDATE
+    own = spec.RollbackConfig if is_rollback else spec.UpdateConfig
+    config = own or DEFAULT_UPDATE
+    overlaps = overlaps_by_default and not (own and own.Order)
     return UpdateSettings(
         config.Parallelism,
         config.Delay,
         FailureAction(config.FailureAction or FailureAction.PAUSE),
         config.Monitor or MONITOR_NS,
         config.MaxFailureRatio,
-        config.Order == UpdateOrder.START_FIRST,
+        overlaps or config.Order == UpdateOrder.START_FIRST,
+        overlaps,
     )

@@ -25,6 +25,7 @@ from manager.core.orchestrator.actions import (
     ReloadTask,
     SetDesiredState,
 )
+from manager.core.orchestrator.defaults import UpdateSettings, update_policy
 from manager.core.orchestrator.dirty import SideClassifier
 from manager.core.orchestrator.new_task import new_task
 from manager.core.orchestrator.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
@@ -71,6 +72,7 @@ class ServiceDraft:
         self._reloads: list[Action] = []
         self._wake_times_ns: list[int] = []
         self._slots: dict[SlotKey, list[Task]] | None = None
+        self._slot_ids: tuple[int, dict[SlotKey, list[str]]] = 0, {}
         self._template: tuple[Service, Task] | None = None
 
     @property
@@ -129,6 +131,42 @@ class ServiceDraft:
         if not self.may_still_be_running(old):
             return False
         return is_up(self.nodes.get(old.node_id)) or new.node_id in ("", old.node_id)
+
+    def find_replaced_task(self, task: Task) -> Task | None:
+        """Return the task that still runs because this one, its replacement, has to start later."""
+        if not task.replaced_task_id or task.desired_state is not TaskState.READY:
+            return None
+        old = self._tasks.get(task.replaced_task_id)
+        if old is not None and self.is_runnable(old):
+            return old
+        if self.view.stable is not None:
+            return None
+        # While an update waits for dependencies, the old release is restarted.
+        newer_versions = (task.spec_version, self.service.spec_version)
+        others = map(self._tasks.__getitem__, self._list_slot_ids(get_slot_key(task)))
+        return next(
+            (t for t in others if self.is_runnable(t) and t.spec_version not in newer_versions),
+            None,
+        )
+
+    def _list_slot_ids(self, key: SlotKey) -> list[str]:
+        """Return the ids of a slot's tasks. Unlike `slots`, this outlasts changes of states."""
+        if self._slot_ids[0] != len(self._tasks):
+            ids = {key: [task.id for task in tasks] for key, tasks in self.slots().items()}
+            self._slot_ids = len(self._tasks), ids
+        return self._slot_ids[1][key]
+
+    def get_stop_request_ns(self, task: Task) -> int:
+        """Return a time since which a stopping task's node has been told to stop it."""
+        stored = self._original_tasks.get(task.id)
+        return self.now_ns if stored is None or self.is_runnable(stored) else task.meta.updated_ns
+
+    def get_update_policy(self, *, is_rollback: bool = False) -> UpdateSettings:
+        """Return the service's policy for updates or rollbacks, with its stack's default order."""
+        overlaps = self.view.overlaps_by_default
+        return update_policy(
+            self.service.spec, is_rollback=is_rollback, overlaps_by_default=overlaps
+        )
 
     def initial_state(self, slot: Iterable[Task]) -> TaskState:
         """Return a new task's desired state: READY while the slot's old task may still run."""
@@ -216,6 +254,8 @@ class ServiceDraft:
         crashes: CrashCount | None = None,
         drained_node_id: str = "",
         ending_task_id: str = "",
+        replaced_task_id: str = "",
+        is_replacement: bool = False,
     ) -> None:
         """Plan a new task in a slot or on a node, from the given `version` of the service.
 
@@ -227,7 +267,9 @@ class ServiceDraft:
             desired = TaskState.READY
         if self.view.rollout is not None and version is self.service:
             task = _with_port_timeout(task, self.view.rollout)
-        elif drained_node_id and desired is TaskState.RUNNING:
+        elif (drained_node_id and desired is TaskState.RUNNING) or (
+            is_replacement and self.view.waits_for_ports
+        ):
             task = _with_port_timeout(task, None)
         self._slots = None
         task_id = self._new_id()
@@ -244,6 +286,7 @@ class ServiceDraft:
             crashes=crashes if self.view.may_store_crashes else None,
             drained_node_id=drained_node_id,
             ending_task_id=ending_task_id,
+            replaced_task_id=replaced_task_id,
         )
 
     def _get_template(self, version: Service) -> Task:

@@ -14,12 +14,17 @@ from msgspec.structs import replace
 from api.types.tasks import LEASE_ENDING, TaskState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.defaults import SECOND_NS, UpdateSettings, update_policy
+from manager.core.orchestrator.defaults import SECOND_NS, UpdateSettings
 from manager.core.orchestrator.dirty import needs_update
 from manager.core.orchestrator.draft import ServiceDraft
+from manager.core.orchestrator.handover import (
+    fall_back_to_stop_first,
+    list_handovers,
+    replace_stop_first,
+)
 from manager.core.orchestrator.view import is_up
 from manager.drain.core.budget import count_update_stops
-from manager.drain.core.moves import RETRY_DELAY_NS, has_no_node
+from manager.drain.core.moves import RETRY_DELAY_NS
 
 _BUDGET_POLL_NS: Final = SECOND_NS
 
@@ -29,7 +34,7 @@ def replace_ending_tasks(draft: ServiceDraft) -> None:
     if not any(task.ending_task_id or has_ending_lease(task) for task in draft.tasks):
         return
     _stop_replaced_tasks(draft)
-    policy = update_policy(draft.service.spec, is_rollback=False)
+    policy = draft.get_update_policy()
     for side in draft.sides():
         idle = [tasks for tasks in side if not _is_busy(draft, tasks, policy)]
         ending = [task for tasks in idle if (task := _find_ending_task(draft, tasks))]
@@ -46,12 +51,14 @@ def has_ending_lease(task: Task) -> bool:
 
 
 def _stop_replaced_tasks(draft: ServiceDraft) -> None:
-    """Stop each old task whose replacement runs, or finds no node beside it (`start-first`)."""
+    """Stop each old task whose replacement runs. One that has no room beside it stops first."""
     runnable = {task.id: task for task in draft.tasks if draft.is_runnable(task)}
     for task in runnable.values():
         old = runnable.get(task.ending_task_id)
-        if old is not None and (task.status.State is TaskState.RUNNING or has_no_node(draft, task)):
+        if old is not None and task.status.State is TaskState.RUNNING:
             draft.set_desired_state(old, TaskState.SHUTDOWN)
+        elif old is not None:
+            fall_back_to_stop_first(draft, [old], task, _get_version(draft, old))
 
 
 def _is_busy(draft: ServiceDraft, tasks: list[Task], policy: UpdateSettings) -> bool:
@@ -80,19 +87,22 @@ def _find_ending_task(draft: ServiceDraft, tasks: list[Task]) -> Task | None:
 
 
 def _replace(draft: ServiceDraft, task: Task, policy: UpdateSettings) -> None:
-    if not policy.is_start_first:
-        stop_count = count_update_stops(draft)
-        if stop_count is not None and stop_count <= 0:
-            draft.wake_at(draft.now_ns + _BUDGET_POLL_NS)
-            return
-        draft.set_desired_state(task, TaskState.SHUTDOWN)
-    draft.create(
-        draft.target_state if policy.is_start_first else TaskState.READY,
-        slot=task.slot,
-        node_id="" if task.slot else task.node_id,
-        version=_get_version(draft, task),
-        ending_task_id=task.id,
-    )
+    version = _get_version(draft, task)
+    if policy.is_start_first:
+        draft.create(
+            draft.target_state,
+            slot=task.slot,
+            node_id="" if task.slot else task.node_id,
+            version=version,
+            ending_task_id=task.id,
+            is_replacement=True,
+        )
+        return
+    stop_count = count_update_stops(draft)
+    if stop_count is not None and stop_count <= len(list_handovers(draft, draft.tasks)):
+        draft.wake_at(draft.now_ns + _BUDGET_POLL_NS)
+    else:
+        replace_stop_first(draft, [task], version=version, ending_task_id=task.id)
 
 
 def _get_version(draft: ServiceDraft, task: Task) -> Service:

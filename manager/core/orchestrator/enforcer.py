@@ -12,9 +12,10 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import RejectTask
+from manager.core.orchestrator.updater import is_updating
 from manager.core.orchestrator.view import is_schedulable
 from manager.core.scheduler.constraint import is_met, parse_constraints
-from manager.core.scheduler.resources import AvailableResources, get_reservation
+from manager.core.scheduler.resources import NO_RESERVATION, AvailableResources, get_reservation
 
 CONSTRAINTS_NOT_MET = "assigned node no longer meets constraints"
 AGENT_TOO_OLD = "assigned node runs an older version of Skep, which cannot read this task"
@@ -48,16 +49,23 @@ def enforce_constraints(
             rejected.append(RejectTask(task.id, PRIVILEGES_WITHDRAWN))
             continue
         service = get_service(task.service_id)
-        spec = task.spec if service is None else service.spec.TaskTemplate
-        placement = spec.Placement or _NO_PLACEMENT
-        reservation = get_reservation(task.spec)
-        if is_met(parse_constraints(placement.Constraints), node) and available.can_fit(
-            reservation
-        ):
+        # A replacement may have been given the resources that its old task still has.
+        is_waiting = task.replaced_task_id and task.desired_state is TaskState.READY
+        reservation = NO_RESERVATION if is_waiting else get_reservation(task.spec)
+        if _meets_constraints(node, task, service) and available.can_fit(reservation):
             available.claim(reservation)
         else:
             rejected.append(RejectTask(task.id, CONSTRAINTS_NOT_MET))
     return rejected
+
+
+def _meets_constraints(node: Node, task: Task, service: Service | None) -> bool:
+    """Return whether a task may stay. An update to new constraints replaces it in its turn."""
+    specs = [task.spec] if service is None else [service.spec.TaskTemplate]
+    if service is not None and task.slot and is_updating(service):
+        specs.append(task.spec)
+    placements = (spec.Placement or _NO_PLACEMENT for spec in specs)
+    return any(is_met(parse_constraints(placement.Constraints), node) for placement in placements)
 
 
 def _is_active(task: Task) -> bool:

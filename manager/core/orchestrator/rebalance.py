@@ -115,7 +115,9 @@ def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
                 break
             if _have_same_preferences(draft, source, target):
                 newest = max(tasks_by_node[source], key=creation_order)
-                draft.create(TaskState.RUNNING, slot=newest.slot, node_id=target)
+                draft.create(
+                    TaskState.RUNNING, slot=newest.slot, node_id=target, is_replacement=True
+                )
                 return
 
 

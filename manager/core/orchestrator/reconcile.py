@@ -7,6 +7,7 @@ from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.duplicates import stop_duplicates
 from manager.core.orchestrator.ending_leases import replace_ending_tasks
 from manager.core.orchestrator.global_ import add_global_tasks, stop_ineligible_tasks
+from manager.core.orchestrator.handover import hand_over
 from manager.core.orchestrator.jobs import (
     reconcile_global_job,
     reconcile_replicated_job,
@@ -52,6 +53,7 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
         replace_ending_tasks(draft)
     if not is_global and view.service.job is None:
         move_drained_tasks(draft)
+    hand_over(draft)
     start_waiting_tasks(draft)
     if view.started_release:
         draft.add_action(RecordRelease(view.service.id, view.started_release))

@@ -18,6 +18,7 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS, UpdateSettings
 from manager.core.orchestrator.dirty import is_stale
 from manager.core.orchestrator.draft import ServiceDraft
+from manager.core.orchestrator.handover import fall_back_to_stop_first, replace_stop_first
 from manager.core.orchestrator.new_task import NO_ENDPOINT
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_refused_by_scheduler
@@ -145,18 +146,16 @@ def _is_unschedulable(draft: ServiceDraft, node: _NodeTasks, task: Task) -> bool
     is_only_task = not node.outdated and not any(
         map(draft.may_still_be_running, draft.slots()[node.node_id])
     )
-    return is_only_task and is_refused_by_scheduler(task)
+    return (is_only_task or bool(draft.find_replaced_task(task))) and is_refused_by_scheduler(task)
 
 
 def _stop_replaced_tasks(draft: ServiceDraft, node: _NodeTasks) -> None:
-    """Stop the outdated tasks once the new task runs, or cannot be scheduled next to them."""
-    if any(
-        task.status.State is TaskState.RUNNING or is_refused_by_scheduler(task)
-        for task in node.current
-    ):
+    """Stop the outdated tasks once the new task runs. If it has no room, they stop first."""
+    if any(task.status.State is TaskState.RUNNING for task in node.current):
         for task in node.outdated:
             draft.set_desired_state(task, TaskState.SHUTDOWN)
     elif node.outdated and any(task.status.State <= TaskState.PENDING for task in node.current):
+        fall_back_to_stop_first(draft, node.outdated, node.current[-1], node.version)
         # Poll, because a scheduling error does not change the task's state.
         draft.wake_at(draft.now_ns + _PLACEMENT_POLL_NS)
 
@@ -168,9 +167,7 @@ def _replace(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings) -> N
         draft.create(draft.target_state, node_id=node.node_id, version=node.version)
         draft.wake_at(draft.now_ns + _PLACEMENT_POLL_NS)
         return
-    for task in node.outdated:
-        draft.set_desired_state(task, TaskState.SHUTDOWN)
-    draft.create(TaskState.READY, node_id=node.node_id, version=node.version)
+    replace_stop_first(draft, node.outdated, version=node.version)
 
 
 def _has_host_port(service: Service) -> bool:

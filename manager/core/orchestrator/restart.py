@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.tasks import RestartCondition, TaskState
+from api.types.tasks import PORT_TIMEOUT_LABEL, RestartCondition, TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import SetWaitReason
 from manager.core.orchestrator.crash_loops import EARLY_EXIT_NS, count_crashes
@@ -103,10 +103,10 @@ def _ended_during_delay(draft: ServiceDraft, task: Task) -> bool:
     Its replacement waits for the delay. Otherwise a task that fails to prepare would be replaced in
     a tight loop.
     """
-    return task.desired_state is TaskState.READY and _is_delayed(draft, task)
+    return task.desired_state is TaskState.READY and is_delayed(draft, task)
 
 
-def _is_delayed(draft: ServiceDraft, task: Task) -> bool:
+def is_delayed(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task's restart delay has not elapsed yet.
 
     A start time that is further ahead than the delay is due to clock skew, and is ignored.
@@ -229,7 +229,15 @@ def _restart(draft: ServiceDraft, task: Task) -> None:
         consecutive_early_exits=consecutive_early_exits,
         crashes=count_crashes(task, version.spec.TaskTemplate, draft.now_ns),
         ending_task_id=task.ending_task_id if consecutive_early_exits else "",
+        replaced_task_id=_get_replaced_task_id(draft, task),
+        is_replacement=PORT_TIMEOUT_LABEL in task.service_labels and not task.running_ns,
     )
+
+
+def _get_replaced_task_id(draft: ServiceDraft, task: Task) -> str:
+    """Return the task that still runs for a failed replacement, and so for its next attempt."""
+    old = draft.find_replaced_task(task)
+    return "" if old is None else old.id
 
 
 def crash_backoff_ns(consecutive_early_exits: int) -> int:
@@ -250,7 +258,9 @@ def _exited_early(task: Task) -> bool:
     return not task.running_ns or task.ended_ns - task.running_ns < EARLY_EXIT_NS
 
 
-def reschedule(draft: ServiceDraft, task: Task, desired: TaskState) -> None:
+def reschedule(
+    draft: ServiceDraft, task: Task, desired: TaskState, replaced_task_id: str = ""
+) -> None:
     """Replace a task on another node immediately; this does not count as an attempt."""
     version = draft.successor_for(task)
     has_same_spec = task.spec_version == version.spec_version
@@ -265,11 +275,13 @@ def reschedule(draft: ServiceDraft, task: Task, desired: TaskState) -> None:
         restart_times_ns=task.restart_times_ns if has_same_spec else [],
         consecutive_early_exits=task.consecutive_early_exits if has_same_spec else 0,
         crashes=count_crashes(task, version.spec.TaskTemplate, draft.now_ns),
+        replaced_task_id=replaced_task_id or _get_replaced_task_id(draft, task),
+        is_replacement=bool(replaced_task_id) or PORT_TIMEOUT_LABEL in task.service_labels,
     )
 
 
 def _must_wait(draft: ServiceDraft, task: Task, slot: list[Task]) -> bool:
-    if _is_delayed(draft, task):
+    if is_delayed(draft, task) or draft.find_replaced_task(task):
         return True
     blockers = [other for other in slot if draft.is_blocking(other, task)]
     if not blockers:
@@ -288,7 +300,7 @@ def _stop_deadline_ns(draft: ServiceDraft, old: Task, new: Task) -> int:
 
     If both are on one node, the wait starts when the new task reaches the node.
     """
-    since_ns = new.meta.created_ns
+    since_ns = max(new.meta.created_ns, draft.get_stop_request_ns(old))
     if new.node_id == old.node_id:
         since_ns = max(since_ns, from_api_time(new.status.Timestamp))
     stop_ns = get_max_drain_ns(draft.service.spec) + stop_grace_ns(old.spec)

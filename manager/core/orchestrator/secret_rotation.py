@@ -53,7 +53,7 @@ def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
     for task in waiting[: max(parallelism - busy_count, 0)] if parallelism else waiting:
         version = draft.service_for(task)
         if not try_reload(draft, [task], version):
-            draft.create(draft.target_state, slot=task.slot, version=version)
+            draft.create(draft.target_state, slot=task.slot, version=version, is_replacement=True)
 
 
 def _is_outdated(draft: ServiceDraft, task: Task) -> bool:

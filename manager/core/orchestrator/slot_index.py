@@ -128,7 +128,8 @@ def _try_omit(
     tasks = omitted.load(key)
     updated = None if update is None else update.find_task(draft, tasks)
     is_monitored = update and updated and not update.has_passed(draft, updated)
-    if is_monitored or any(task.ending_task_id for task in tasks):
+    has_lease = any(task.ending_task_id for task in tasks)
+    if is_monitored or has_lease or _has_waiting_replacement(draft, tasks):
         return False
     if draft.view.stable is not None:
         return _try_omit_in_rollout(draft, omitted, key, tasks)
@@ -149,6 +150,13 @@ def _try_omit(
         omitted.updated.add(key)
     omitted.filled[key] = task.node_id if is_running else ""
     return True
+
+
+def _has_waiting_replacement(draft: ServiceDraft, tasks: list[Task]) -> bool:
+    """Return whether a slot's task runs on for a replacement, which may have failed."""
+    return len(tasks) > 1 and any(
+        draft.is_runnable(old) and old.id == new.replaced_task_id for old in tasks for new in tasks
+    )
 
 
 def _try_omit_in_rollout(

@@ -1,7 +1,8 @@
 """Rolling updates and rollbacks: replace outdated tasks, `--update-parallelism` slots at a time.
 
 A slot is the position of one replica. `--update-order` decides whether the old task stops first or
-the new task starts first. A slot is busy while its new task starts, and then for `--update-delay`.
+the new task starts first; either way, the old task runs until the new one can start (handover.py).
+A slot is busy while its new task starts, and then for `--update-delay`.
 A task that ends within `--update-monitor` of its start is a failure, which can trigger
 `--update-failure-action`. A task that only needs other secrets may be reloaded instead, and then
 counts as its own replacement.
@@ -28,6 +29,13 @@ from manager.core.orchestrator.actions import RollBack, SetUpdateStatus
 from manager.core.orchestrator.defaults import UpdateSettings, update_policy
 from manager.core.orchestrator.dirty import needs_update
 from manager.core.orchestrator.draft import ServiceDraft, slot_order
+from manager.core.orchestrator.handover import (
+    can_start,
+    explain_wait,
+    fall_back_to_stop_first,
+    list_handovers,
+    replace_stop_first,
+)
 from manager.core.orchestrator.omitted_slots import SlotKey
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
@@ -48,6 +56,8 @@ ROLLBACK_COMPLETED_MESSAGE = "rollback completed"
 """The whole message after a rollback that was requested; after a failure, the cause follows."""
 _ROLLED_BACK_MESSAGE = "update rolled back"
 _BLOCKED_SEPARATOR = "; blocked: "
+_WAITING_SEPARATOR = "; old tasks keep running: "
+_BUDGET_REASON = f"{budget.LABEL} allows no more unavailable tasks"
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
@@ -81,9 +91,10 @@ def get_running_update(service: Service) -> RunningUpdate | None:
 def update(draft: ServiceDraft) -> None:
     """Start, advance or end a service's update."""
     status = draft.service.update_status
-    if status is None and any(map(is_refused_by_scheduler, draft.tasks)):
-        _cancel_refused_replacements(draft)
+    if status is None:
+        _cancel_replacements_of_other_order(draft)
     _include_next_slots(draft)
+    _make_room(draft)
     slots = _classify_slots(draft)
     _stop_replaced_tasks(draft, slots)
     dirty_keys = [key for key, slot in slots.items() if slot.needs_replacement]
@@ -99,18 +110,20 @@ def update(draft: ServiceDraft) -> None:
     if status.State in PAUSED_STATES:
         return
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
-    policy = update_policy(draft.service.spec, is_rollback=is_rollback)
+    policy = draft.get_update_policy(is_rollback=is_rollback)
     progress = _measure_progress(draft, slots, policy, from_api_time(status.StartedAt or ""))
-    if _handle_failures(
-        draft, progress, len(dirty_keys) + len(draft.omitted.outdated), policy, status
-    ):
+    dirty_count = len(dirty_keys) + len(draft.omitted.outdated)
+    if _handle_failures(draft, progress, dirty_count, policy, _without_reason(status)):
         return
     reason = draft.view.blocked_update
     if dirty_keys and not _replace_batch(draft, slots, dirty_keys, progress, policy):
-        reason = f"{budget.LABEL} allows no more unavailable tasks"
-    status = _report_blocked(draft, status, reason)
+        reason = _BUDGET_REASON
+    if dirty_keys:
+        slots = _classify_slots(draft)  # with the batch's new tasks
+    suffix = _BLOCKED_SEPARATOR + reason if reason else _describe_wait(draft, slots)
+    status = _report_reason(draft, status, suffix)
     if not dirty_keys and not progress.busy:
-        _complete_update(draft, progress, status)
+        _complete_update(draft, progress, _without_reason(status))
 
 
 def is_updating(service: Service) -> bool:
@@ -130,6 +143,11 @@ def get_blocked_reason(status: UpdateStatus | None) -> str:
     return "" if status is None else status.Message.partition(_BLOCKED_SEPARATOR)[2]
 
 
+def get_wait_reason(status: UpdateStatus | None) -> str:
+    """Return what a new task of an update waits for, according to its status; "" for nothing."""
+    return "" if status is None else status.Message.partition(_WAITING_SEPARATOR)[2]
+
+
 def has_unfinished_update(service: Service) -> bool:
     """Return whether an update, other than a rollback, is in progress or paused."""
     status = service.update_status
@@ -145,23 +163,62 @@ def _include_next_slots(draft: ServiceDraft) -> None:
         draft.include(nsmallest(policy.parallelism, outdated) if policy.parallelism else outdated)
 
 
-def _report_blocked(draft: ServiceDraft, status: UpdateStatus, reason: str) -> UpdateStatus:
-    """Append the reason to the update's message, or remove an earlier one; return the status."""
-    if reason != get_blocked_reason(status):
-        message = status.Message.partition(_BLOCKED_SEPARATOR)[0]
-        status = replace(status, Message=message + (reason and _BLOCKED_SEPARATOR + reason))
+def _without_reason(status: UpdateStatus) -> UpdateStatus:
+    message = status.Message.partition(_BLOCKED_SEPARATOR)[0].partition(_WAITING_SEPARATOR)[0]
+    return replace(status, Message=message)
+
+
+def _report_reason(draft: ServiceDraft, status: UpdateStatus, suffix: str) -> UpdateStatus:
+    """Append a reason to the update's message, or remove an earlier one; return the status."""
+    message = _without_reason(status).Message + suffix
+    if message != status.Message:
+        status = replace(status, Message=message)
         draft.add_action(SetUpdateStatus(draft.service.id, status))
     return status
 
 
-def _cancel_refused_replacements(draft: ServiceDraft) -> None:
-    """Cancel the replacements of a blocked start-first update, once the order is stop-first."""
-    if update_policy(draft.service.spec, is_rollback=False).is_start_first:
+def _describe_wait(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> str:
+    """Return the end of the update's message if no replacement of a running task can start."""
+    suffixes = []
+    for key in sorted((key for key, s in slots.items() if s.dirty and s.clean), key=slot_order):
+        old, new = slots[key].dirty[0], slots[key].clean[-1]
+        if new.status.State >= TaskState.RUNNING or not budget.is_available(draft, old):
+            continue
+        if new.replaced_task_id and can_start(draft, old, new):
+            stop_count = budget.count_update_stops(draft)
+            is_held = stop_count is not None and stop_count <= 0
+            suffixes.append(_BLOCKED_SEPARATOR + _BUDGET_REASON if is_held else "")
+        else:
+            reason = explain_wait(draft, new)
+            suffixes.append(reason and f"{_WAITING_SEPARATOR}{new.slot_name}: {reason}")
+    return suffixes[0] if suffixes and all(suffixes) else ""
+
+
+def _cancel_replacements_of_other_order(draft: ServiceDraft) -> None:
+    """After a change of the order, cancel the waiting replacements that have the former one."""
+    is_start_first = draft.get_update_policy().is_start_first
+    if not any(t.replaced_task_id or is_refused_by_scheduler(t) for t in draft.tasks):
         return
     for slot in _classify_slots(draft).values():
         for task in slot.clean if slot.dirty else ():
-            if is_refused_by_scheduler(task) and not task.drained_node_id:
+            is_stop_first = bool(task.replaced_task_id)
+            is_waiting = is_stop_first or is_refused_by_scheduler(task)
+            if is_waiting and is_stop_first is is_start_first and not task.drained_node_id:
                 draft.set_desired_state(task, TaskState.SHUTDOWN)
+
+
+def _make_room(draft: ServiceDraft) -> None:
+    """Stop first where start-first is only the default, and no node has room for both tasks."""
+    running = get_running_update(draft.service)
+    if running is None or not any(map(is_refused_by_scheduler, draft.tasks)):
+        return
+    status = draft.service.update_status
+    is_rollback = status is not None and status.State == UpdateState.ROLLBACK_STARTED
+    if not draft.get_update_policy(is_rollback=is_rollback).may_stop_first:
+        return
+    for slot in _classify_slots(draft).values():
+        if slot.dirty and len(slot.clean) == 1 and not slot.clean[0].drained_node_id:
+            fall_back_to_stop_first(draft, slot.dirty, slot.clean[0])
 
 
 class _Slot(Struct, frozen=True):
@@ -205,9 +262,19 @@ def _classify_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
         clean = [task for task in runnable if task not in dirty]
         last = tasks[-1]
         has_finished = not runnable and is_finished(last, draft.now_ns)
-        needs_replacement = bool(dirty and not clean) or (has_finished and _is_dirty(draft, last))
+        is_due = bool(dirty and not clean) and not _has_given_up(draft, last)
+        needs_replacement = is_due or (has_finished and _is_dirty(draft, last))
         slots[key] = _Slot(clean, dirty, last, needs_replacement)
     return slots
+
+
+def _has_given_up(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a replacement could not be prepared, and its restart policy allows no more."""
+    return (
+        bool(task.replaced_task_id)
+        and task.spec_version == draft.service.spec_version
+        and is_finished(task, draft.now_ns)
+    )
 
 
 def _is_node_unavailable(draft: ServiceDraft, key: SlotKey) -> bool:
@@ -357,6 +424,8 @@ def _replace_batch(
     Returns False if only the service's budget keeps the update from proceeding.
     """
     stop_count = None if policy.is_start_first else budget.count_update_stops(draft)
+    if stop_count is not None:
+        stop_count -= len(list_handovers(draft, draft.tasks))
     busy_count = progress.busy
     capacity = policy.parallelism - progress.busy - progress.delayed
     ordered = sorted(dirty_keys, key=lambda key: (_has_running_task(slots[key]), slot_order(key)))
@@ -370,17 +439,14 @@ def _replace_batch(
                 return busy_count > 0
             stop_count -= 1
         busy_count += 1
-        is_empty = not slot.dirty
-        if policy.is_start_first and not is_empty:
-            state = draft.target_state
-        elif is_empty:
-            state = draft.initial_state(draft.slots()[key])
-        else:
-            state = TaskState.READY
-            for task in slot.dirty:
-                draft.set_desired_state(task, TaskState.SHUTDOWN)
+        if slot.dirty and not policy.is_start_first:
+            replace_stop_first(draft, slot.dirty)
+            continue
         draft.create(
-            state, slot=slot.last.slot, node_id="" if slot.last.slot else slot.last.node_id
+            draft.target_state if slot.dirty else draft.initial_state(draft.slots()[key]),
+            slot=slot.last.slot,
+            node_id="" if slot.last.slot else slot.last.node_id,
+            is_replacement=bool(slot.dirty),
         )
     return True
 

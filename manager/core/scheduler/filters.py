@@ -218,6 +218,12 @@ class VolumeStateFilter(Filter):
         return f"{super().explain(node_count)}: {', or '.join(causes)}"
 
 
+def is_lack_of_room(explanation: str) -> bool:
+    """Return whether the scheduler's explanation names a node that other tasks have filled."""
+    filters = (ResourceFilter, HostPortFilter, MaxReplicasFilter, VolumeStateFilter)
+    return any(kind.reason.partition("{")[0] in explanation for kind in filters)
+
+
 def _format_nodes(count: int) -> str:
     return f"{count} node{'' if count == 1 else 's'}"
 

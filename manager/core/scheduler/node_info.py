@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from msgspec import Struct
 
 from api.types.resources import GenericResource
@@ -72,6 +74,23 @@ class NodeInfo:
         self._add_record(task_id, _build_record(requirements, generic_resources, is_active=True))
         return generic_resources
 
+    def assign_in_place(
+        self,
+        task_id: str,
+        requirements: Requirements,
+        old_id: str,
+        fits: Callable[[NodeInfo], bool],
+    ) -> list[GenericResource] | None:
+        """Add a task that fits once an old task has ended; return None if it does not fit."""
+        old = self._tasks.get(old_id)
+        if old is None:
+            return None
+        self.remove(old_id)
+        generic_resources = self.assign(task_id, requirements) if fits(self) else None
+        self.free.reclaim(old.requirements.reservation, old.generic_resources)
+        self._add_record(old_id, old)
+        return generic_resources
+
     def has_task(self, task: Task, requirements: Requirements) -> bool:
         """Return whether the task is already recorded, and its record is up to date."""
         record = self._tasks.get(task.id)
@@ -99,6 +118,8 @@ class NodeInfo:
         self._count_ports(record.requirements, -1)
         if record.is_active:
             self._count_active(record.requirements.service_id, -1)
+        if any(resource.NamedResourceSpec for resource in record.generic_resources):
+            self._compute_resources()  # the task's replacement may have the same names
         return record.requirements
 
     def record_failure(self, version: ServiceVersion, now_ns: int) -> None:

@@ -22,7 +22,13 @@ from manager.core.scheduler.filters import Filter, VolumeStateFilter
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pending import PendingTasks
 from manager.core.scheduler.pipeline import FilterPipeline
-from manager.core.scheduler.place import Decision, Unschedulable, confirm_preassigned, place_tasks
+from manager.core.scheduler.place import (
+    Assignment,
+    Decision,
+    Unschedulable,
+    confirm_preassigned,
+    place_tasks,
+)
 from manager.core.scheduler.requirements import (
     Requirements,
     ServiceVersion,
@@ -56,6 +62,14 @@ def holds_same_resources(old: Task | None, task: Task) -> bool:
         and lowest < task.status.State.rank <= highest
         and old.generic_resources is task.generic_resources
     )
+
+
+def _is_replacement(new: Task, old: Task) -> bool:
+    """Return whether a task of a slot starts only after the other one has ended."""
+    if not new.replaced_task_id or new.desired_state is not TaskState.READY:
+        return False
+    is_restart = old.attempt > 0 and old.spec_version < new.spec_version
+    return old.id == new.replaced_task_id or is_restart
 
 
 class Scheduler:
@@ -302,6 +316,7 @@ class Scheduler:
             confirm_preassigned(task.id, requirements, pipeline, self._view.info(task.node_id))
             for task in tasks
         ]
+        decisions = self._retry_in_place(decisions)
         self._record_assignments(version, decisions)
         if any(isinstance(decision, Unschedulable) for decision in decisions):
             self._pending.mark_unschedulable(version)
@@ -315,8 +330,12 @@ class Scheduler:
         sample = self._pending.any_unassigned(version)
         if sample is None:
             return []
-        decisions = self._place(sample, self._pending.unassigned(version, batch_size), now_ns)
+        task_ids = self._pending.unassigned(version, batch_size)
+        decisions = self._keep_with_volumes(sample, task_ids) or self._retry_in_place(
+            self._place(sample, task_ids, now_ns)
+        )
         self._record_assignments(version, decisions)
+        decisions.sort(key=lambda decision: isinstance(decision, Unschedulable))
         last = decisions[-1]
         if isinstance(last, Unschedulable):
             self._pending.mark_unschedulable(version)
@@ -324,8 +343,47 @@ class Scheduler:
             remaining_ids = [
                 task_id for task_id in self._pending.unassigned(version) if task_id not in decided
             ]
-            decisions += [Unschedulable(task_id, last.reason) for task_id in remaining_ids]
+            remaining = self._retry_in_place(
+                [Unschedulable(task_id, last.reason) for task_id in remaining_ids]
+            )
+            self._record_assignments(version, remaining)
+            decisions += remaining
         return decisions
+
+    def _keep_with_volumes(self, sample: Task, task_ids: list[str]) -> list[Decision]:
+        """Place the replacements that their old tasks' ports or reservations would drive away."""
+        if not self._get_requirements(sample).writes_volume:
+            return []
+        return [*filter(None, map(self._place_in_place, task_ids))]
+
+    def _retry_in_place(self, decisions: list[Decision]) -> list[Decision]:
+        return [
+            (isinstance(decision, Unschedulable) and self._place_in_place(decision.task_id))
+            or decision
+            for decision in decisions
+        ]
+
+    def _place_in_place(self, task_id: str) -> Assignment | None:
+        """Let a task and its stop-first replacement share their room, if they need to.
+
+        The task may come second, when it is restarted while the replacement waits.
+        """
+        task = self._pending.task(task_id)
+        if task is None or not (task.replaced_task_id or task.attempt):
+            return None
+        requirements = self._get_requirements(task)
+        pipeline = FilterPipeline(requirements)
+        for other in self._get_slot_tasks(task) if pipeline.has_dynamic_filters else ():
+            info = self._view.info(other.node_id)
+            is_pair = _is_replacement(task, other) or _is_replacement(other, task)
+            if info is None or not is_pair or task.node_id not in ("", other.node_id):
+                continue
+            if not pipeline.has_capacity(info):
+                resources = info.assign_in_place(task_id, requirements, other.id, pipeline.fits)
+                if resources is not None:
+                    node_id = other.node_id
+                    return Assignment(task_id=task_id, node_id=node_id, generic_resources=resources)
+        return None
 
     def _count_tasks_being_replaced(self, task_ids: Sequence[str]) -> Counter[NodeInfo]:
         """Return the number of tasks on each node that will stop once these tasks run."""

@@ -69,6 +69,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "crashes": 4,
         "one_off": 4,
         "pull_for": 4,
+        "replaced_task_id": 4,
     },
 }
 """The added fields and their schemas, by Struct (stored objects and Structs inside them)."""

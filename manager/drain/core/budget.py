@@ -74,6 +74,12 @@ def count_update_stops(draft: ServiceDraft) -> int | None:
     return max(budget, 1) - len(unavailable) - len(draft.omitted.starting)
 
 
+def count_prepared_stops(draft: ServiceDraft, replacements: Iterable[Task]) -> int:
+    """Return how many of these stop-first replacements are about to need the drain's budget."""
+    has_budget = get_budget(draft.service.spec) is not None
+    return sum(has_budget or _is_recovering(draft, task) for task in replacements)
+
+
 def is_available(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task serves its clients, and is not about to stop."""
     return draft.is_runnable(task) and is_healthy(task) and is_up(draft.nodes.get(task.node_id))

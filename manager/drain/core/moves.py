@@ -1,10 +1,10 @@
 """The orchestrator's step that moves a replicated service's healthy tasks off drained nodes.
 
     start-first   create a replacement ──► it is healthy ──► stop the task
-                     ▲        └──────────► no node fits ───► stop the task, within the budget
-                     └──────── it failed
-    stop-first    stop the task, within the budget ──► its replacement starts
+    stop-first    create a replacement ──► it can start ───► stop the task, within the budget
 
+A replacement that fails is created again. If it finds no node, the task waits for the deadline,
+unless its data ties it to the node, or the drain was started as in Docker: then it stops.
 Unhealthy tasks, and all tasks after the deadline, are displaced by `orchestrator/restart.py`.
 """
 
@@ -14,15 +14,18 @@ from typing import Final
 
 from api.types.nodes import NodeAvailability
 from api.types.tasks import TaskState
+from manager.claims.core.labels import is_stateful
 from manager.core.dispatcher.node_status import is_awaited
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS
 from manager.core.orchestrator.draft import ServiceDraft
+from manager.core.orchestrator.global_ import meets_constraints
+from manager.core.orchestrator.handover import can_start
 from manager.core.orchestrator.restart import reschedule
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
-from manager.drain.core.budget import count_drain_stops, is_available
+from manager.drain.core.budget import count_drain_stops, count_prepared_stops, is_available
 from manager.drain.core.lifecycle import is_moving_tasks
-from manager.drain.core.order import explain_stop_first
+from manager.drain.core.order import explain_stop_first, find_written_source
 
 RETRY_DELAY_NS: Final = 5 * SECOND_NS
 """The time between the failure of a replacement and the next attempt."""
@@ -39,13 +42,50 @@ def move_drained_tasks(draft: ServiceDraft) -> None:
     for tasks in (tasks for side in draft.sides() for tasks in side):
         _stop_replaced_task(draft, tasks)
     for side in draft.sides():
-        waiting = [(task, tasks) for tasks in side if (task := _start_first(draft, tasks))]
-        if not waiting:
+        _advance_side(draft, side)
+
+
+def _advance_side(draft: ServiceDraft, side: tuple[list[Task], ...]) -> None:
+    due: list[Task] = []
+    preparing: list[Task] = []
+    waiting: list[Task] = []
+    for tasks in side:
+        old, new = _find_move(draft, tasks)
+        if old is None:
             continue
-        for task, tasks in waiting[: max(count_drain_stops(draft, side), 0)]:
-            draft.set_desired_state(task, TaskState.SHUTDOWN)
-            if sum(map(draft.is_runnable, tasks)) == 1:
-                reschedule(draft, task, TaskState.READY)
+        if new is not None and _may_stop(draft, old, new):
+            due.append(old)
+        elif new is not None:
+            preparing += [new] if new.replaced_task_id else []
+        elif _is_retry_delayed(draft, tasks[-1]):
+            continue
+        elif _stops_first(draft, old):
+            waiting.append(old)
+        else:
+            reschedule(draft, old, TaskState.RUNNING)
+    if due or waiting:
+        _spend_budget(draft, side, due, waiting, count_prepared_stops(draft, preparing))
+
+
+def _spend_budget(
+    draft: ServiceDraft,
+    side: tuple[list[Task], ...],
+    due: list[Task],
+    waiting: list[Task],
+    preparing_count: int,
+) -> None:
+    """Stop the tasks that are due, and create replacements for the waiting ones."""
+    stop_count = max(count_drain_stops(draft, side), 0)
+    for old in due[:stop_count]:
+        draft.set_desired_state(old, TaskState.SHUTDOWN)
+    # Replacements are created in their turn, since the budget judges them by their age.
+    start_count = stop_count - len(due) - preparing_count
+    for old in waiting[: max(start_count, 0)]:
+        if draft.view.may_hand_over and not is_stateful(draft.service_for(old).spec):
+            reschedule(draft, old, TaskState.READY, old.id)
+        else:
+            draft.set_desired_state(old, TaskState.SHUTDOWN)
+            reschedule(draft, old, TaskState.READY)
 
 
 def _find_move(draft: ServiceDraft, tasks: list[Task]) -> tuple[Task | None, Task | None]:
@@ -61,26 +101,42 @@ def _stop_replaced_task(draft: ServiceDraft, tasks: list[Task]) -> None:
         draft.set_desired_state(old, TaskState.SHUTDOWN)
 
 
-def _start_first(draft: ServiceDraft, tasks: list[Task]) -> Task | None:
-    """Start a slot's replacement if it is due; return the slot's task if that has to stop first."""
-    old, new = _find_move(draft, tasks)
-    if old is None:
-        return None
-    if new is not None:
-        return old if has_no_node(draft, new) else None
-    if explain_stop_first(
-        draft.service_for(old).spec, old.spec, needs_label=draft.view.drains_stop_first
-    ):
-        return old
-    retry_ns = tasks[-1].ended_ns + RETRY_DELAY_NS if tasks[-1].ended_ns else 0
+def _stops_first(draft: ServiceDraft, old: Task) -> bool:
+    spec, needs_label = draft.service_for(old).spec, draft.view.drains_stop_first
+    return bool(explain_stop_first(spec, old.spec, needs_label=needs_label))
+
+
+def _is_retry_delayed(draft: ServiceDraft, last: Task) -> bool:
+    retry_ns = last.ended_ns + RETRY_DELAY_NS if last.ended_ns else 0
     if draft.now_ns < retry_ns:
         draft.wake_at(retry_ns)
-    else:
-        reschedule(draft, old, TaskState.RUNNING)
-    return None
+    return draft.now_ns < retry_ns
 
 
-def has_no_node(draft: ServiceDraft, task: Task) -> bool:
+def _may_stop(draft: ServiceDraft, old: Task, new: Task) -> bool:
+    """Return whether a task may stop although its replacement does not run yet."""
+    if new.id in draft.view.pinned_task_ids:
+        return True
+    if new.replaced_task_id and new.drained_node_id and can_start(draft, old, new):
+        return True
+    return _has_no_node(draft, new) and not _waits_for_node(draft, old)
+
+
+def _waits_for_node(draft: ServiceDraft, old: Task) -> bool:
+    """Return whether a task runs until the deadline if no node can take its replacement."""
+    drain = draft.nodes[old.node_id].drain
+    # A constraint that only this node meets is the usual way to keep a task with its volume.
+    is_bound = bool(find_written_source("volume", old.spec)) and not _fits_elsewhere(draft, old)
+    return drain is not None and drain.waits_for_jobs and not is_bound
+
+
+def _fits_elsewhere(draft: ServiceDraft, old: Task) -> bool:
+    service = draft.service_for(old)
+    others = (node for node in draft.nodes.values() if node.id != old.node_id)
+    return any(meets_constraints(service, node) for node in others)
+
+
+def _has_no_node(draft: ServiceDraft, task: Task) -> bool:
     """Return whether no node can run a replacement, and none is expected to.
 
     After a leader change or a daemon's restart, the scheduler refuses nodes until they reconnect.

@@ -26,9 +26,9 @@ def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, needs_label: bool = 
     """
     if is_stateful(spec):
         return "its slot is bound to a volume of this node"
-    if volume := _find_written_source("volume", spec.TaskTemplate, old):
+    if volume := find_written_source("volume", spec.TaskTemplate, old):
         return f"it writes to the volume {volume}"
-    if (order := _get_order(spec)) is not None:
+    if (order := get_order(spec)) is not None:
         return "" if order is UpdateOrder.START_FIRST else f"its label {LABEL} is {order}"
     reason = _explain_default_order(spec, old)
     return reason or ("the cluster's compatibility level is 0.2.0" if needs_label else "")
@@ -37,9 +37,9 @@ def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, needs_label: bool = 
 def _explain_default_order(spec: ServiceSpec, old: TaskSpec) -> str:
     if mounts := list_cluster_mounts(old):
         return f"it mounts the cluster volume {mounts[0].Source}"
-    if path := _find_written_source("bind", spec.TaskTemplate, old):
+    if path := find_written_source("bind", spec.TaskTemplate, old):
         return f"it writes to {path}"
-    if spec.UpdateConfig is not None:
+    if spec.UpdateConfig is not None and spec.UpdateConfig.Order:
         is_start_first = spec.UpdateConfig.Order == UpdateOrder.START_FIRST
         return "" if is_start_first else "its update order is stop-first"
     return "" if _may_have_clients(spec) else "it has no port and no network"
@@ -50,7 +50,7 @@ def check_order_label(spec: ServiceSpec) -> None:
     order = _parse_order(spec)
     if order is not None and spec.Mode.Replicated is None:
         raise InvalidSpec(f"label {LABEL}: a drain moves only the tasks of replicated services")
-    volume = _find_written_source("volume", spec.TaskTemplate)
+    volume = find_written_source("volume", spec.TaskTemplate)
     if order is UpdateOrder.START_FIRST and volume:
         raise InvalidSpec(
             f"label {LABEL}: with start-first, two tasks could write to the volume {volume}: "
@@ -58,7 +58,8 @@ def check_order_label(spec: ServiceSpec) -> None:
         )
 
 
-def _get_order(spec: ServiceSpec) -> UpdateOrder | None:
+def get_order(spec: ServiceSpec) -> UpdateOrder | None:
+    """Return the order of a stored service's label; None if it is absent or invalid."""
     with suppress(InvalidSpec):  # older releases did not validate the label
         return _parse_order(spec)
     return None
@@ -74,7 +75,7 @@ def _parse_order(spec: ServiceSpec) -> UpdateOrder | None:
         ) from error
 
 
-def _find_written_source(mount_type: str, *templates: TaskSpec) -> str:
+def find_written_source(mount_type: str, *templates: TaskSpec) -> str:
     """Return the source of a writable mount of this type; "" if there is none.
 
     Any volume or directory may be shared between nodes, which the managers cannot see.
@@ -85,13 +86,13 @@ def _find_written_source(mount_type: str, *templates: TaskSpec) -> str:
         (
             mount.Source or f"at {mount.Target}"
             for mount in mounts
-            if (mount.Type.lower() or "bind") == mount_type and _may_share_data(mount)
+            if (mount.Type.lower() or "bind") == mount_type and may_share_data(mount)
         ),
         "",
     )
 
 
-def _may_share_data(mount: Mount) -> bool:
+def may_share_data(mount: Mount) -> bool:
     """Return whether a mount is writable, and neither a socket nor a plain anonymous volume."""
     if mount.ReadOnly is True:
         return False

@@ -15,6 +15,7 @@ from manager.core.orchestrator.updater import (
     PAUSED_STATES,
     ROLLBACK_COMPLETED_MESSAGE,
     get_blocked_reason,
+    get_wait_reason,
 )
 from manager.core.rollout.changes import describe, is_latest_update
 from manager.core.rollout.reasons import is_halted, is_paused_manually
@@ -44,6 +45,8 @@ def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) ->
         message = f"the update is blocked: {blocked}"
         command = f"docker service update --update-order stop-first {subject.name}"
         yield subject.report(Level.ERROR, "update-blocked", message, command)
+    elif get_wait_reason(status):
+        yield subject.report(Level.WARNING, "update-waiting", status.Message, list_tasks)
     elif status.State == UpdateState.UPDATING:
         yield subject.report(Level.PROGRESS, "updating", status.Message, list_tasks)
     elif status.State == UpdateState.ROLLBACK_STARTED:

@@ -101,19 +101,27 @@ def test_failed_replacement_without_restarts_is_tried_again_after_a_delay() -> N
     assert sum(task.status.State is TaskState.FAILED for task in world.tasks.values()) == 3
 
 
-def test_old_task_stops_first_if_no_node_fits_its_replacement() -> None:
+@pytest.mark.parametrize(
+    ("reason", "state"),
+    [
+        ("insufficient resources on 3 nodes", TaskState.SHUTDOWN),
+        ("3 nodes not available for new tasks", TaskState.RUNNING),
+    ],
+)
+def test_old_task_stops_first_only_to_make_room(reason: str, state: TaskState) -> None:
     world = World(spec(replicas(1), update=START_FIRST))
     world.settle()
     (old_id,) = end_leases(world)
     world.orchestrate()
     (new,) = (task for task in world.tasks.values() if task.id != old_id)
-    status = replace(new.status, State=TaskState.PENDING, Err="no suitable node")
+    status = replace(new.status, State=TaskState.PENDING, Err=f"no suitable node ({reason})")
     world.tasks[new.id] = replace(new, status=status)
 
-    world.pass_time(5)
     world.orchestrate()
+    before = world.tasks[old_id].desired_state
+    world.settle_for(5 * SECOND_NS)
 
-    assert world.tasks[old_id].desired_state is TaskState.SHUTDOWN
+    assert (before, world.tasks[old_id].desired_state) == (TaskState.RUNNING, state)
 
 
 @pytest.mark.parametrize("update", [None, START_FIRST])

@@ -119,8 +119,8 @@ def test_stop_timeout_covers_the_stop_grace_period() -> None:
     (old,) = world.running()
     world.update(spec(replicas(1), "b", Placement=ON_A))
 
-    world.orchestrate()
-    world.schedule()
+    for _ in range(3):
+        world.round()
     world.orchestrate()
 
     assert world.tasks[old.id].desired_state is S.SHUTDOWN

@@ -282,7 +282,8 @@ class World:
             case SetDesiredState(task_id, state):
                 task = self.tasks[task_id]
                 assert task.desired_state < state
-                self.tasks[task_id] = replace(task, desired_state=state)
+                meta = replace(task.meta, updated_ns=self.now_ns)
+                self.tasks[task_id] = replace(task, desired_state=state, meta=meta)
             case DeleteTask(task_id):
                 del self.tasks[task_id]
             case RejectTask(task_id, _):

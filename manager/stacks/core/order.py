@@ -1,0 +1,125 @@
+"""The update order of a service that sets none, in a stack with the defaults of 0.4.0.
+
+The order is chosen whenever a task is replaced, and is not written into the spec: it then follows
+every later change of the service, also by `docker service update`.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from api.types.gateway import PORT_LABEL
+from api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
+from api.types.stacks import NAMESPACE_LABEL, StackDefaults
+from manager.claims.core.labels import is_stateful
+from manager.core.dependencies import find_service, parse_dependencies
+from manager.core.objects.service import Service
+from manager.core.orchestrator.replicated import get_replicas
+from manager.core.scheduler.requirements import host_ports, list_cluster_mounts
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.drain.core import order as drain_order
+from manager.stacks.core.history import get_defaults
+from manager.stacks.core.members import list_services
+
+
+def has_default_order(view: View | Transaction, spec: ServiceSpec) -> bool:
+    """Return whether a service belongs to a stack whose defaults choose the order."""
+    stack = spec.Labels.get(NAMESPACE_LABEL)
+    return stack is not None and get_defaults(view, stack) is StackDefaults.V0_4
+
+
+def keep_unset_order(normalized: ServiceSpec, sent: ServiceSpec) -> ServiceSpec:
+    """Return a normalized spec without the orders that the normalization has filled in."""
+
+    def restore(config: UpdateConfig | None, own: UpdateConfig | None) -> UpdateConfig | None:
+        return config and replace(config, Order=own.Order if own else "")
+
+    return replace(
+        normalized,
+        UpdateConfig=restore(normalized.UpdateConfig, sent.UpdateConfig),
+        RollbackConfig=restore(normalized.RollbackConfig, sent.RollbackConfig),
+    )
+
+
+def takes_traffic(spec: ServiceSpec) -> bool:
+    """Return whether a service publishes a port, or has an HTTP port."""
+    return PORT_LABEL in spec.Labels or bool(spec.EndpointSpec and spec.EndpointSpec.Ports)
+
+
+def explain_no_overlap(view: View | Transaction, service: Service) -> str:
+    """Return why a service's task must not run beside its replacement; "" if it may."""
+    spec = service.spec
+    order = spec.UpdateConfig.Order if spec.UpdateConfig else ""
+    if order == UpdateOrder.START_FIRST:
+        return ""
+    if reason := explain_conflict(view, service):
+        return reason
+    if order:
+        return "its update order is stop-first"
+    return "" if takes_traffic(spec) or has_several_replicas(spec) else "it has no port"
+
+
+def explain_conflict(view: View | Transaction, service: Service) -> str:
+    """Return what a task and its replacement cannot share, whatever the order; "" for nothing."""
+    spec = service.spec
+    if is_stateful(spec):
+        return "it is stateful"
+    if ports := host_ports(spec.EndpointSpec.Ports if spec.EndpointSpec else ()):
+        protocol, number = min(ports)
+        return f"it has the host port {number}/{protocol}"
+    if mounts := list_cluster_mounts(spec.TaskTemplate):
+        return f"it mounts the cluster volume {mounts[0].Source}"
+    if drain_order.get_order(spec) is UpdateOrder.STOP_FIRST:
+        return f"its label {drain_order.LABEL} is stop-first"
+    container = spec.TaskTemplate.ContainerSpec
+    shared = _find_shared_sources(view, service) if container and container.Mounts else set()
+    for mount in container.Mounts if container else ():
+        is_volume = mount.Type.lower() == "volume"
+        is_unnamed = is_volume and not mount.Source and mount.ReadOnly is not True
+        is_data = (is_volume or mount.Type.lower() in ("", "bind")) and mount.Source not in shared
+        if is_unnamed or (is_data and drain_order.may_share_data(mount)):
+            name = mount.Source or f"at {mount.Target}"
+            return f"it writes to the volume {name}" if is_volume else f"it writes to {name}"
+    return ""
+
+
+def has_several_replicas(spec: ServiceSpec) -> bool:
+    """Return whether a service is replicated, and its tasks run side by side anyway."""
+    return spec.Mode.Replicated is not None and get_replicas(spec) > 1
+
+
+def _find_shared_sources(view: View | Transaction, service: Service) -> set[str]:
+    """Return the volumes that an application server and its worker write at the same time.
+
+    Such a program expects other writers. A database that shares its volume, as with a backup, does
+    not. So the other writer must be a running service of the same image that does not depend on
+    this one, and this one must have an HTTP port, or depend on a service such as its database.
+    """
+    spec = service.spec
+    is_client = any(other.job is None for other in _list_dependencies(view, spec))
+    if not (PORT_LABEL in spec.Labels or (is_client and takes_traffic(spec))):
+        return set()
+    return {
+        mount.Source
+        for other in list_services(view, spec.Labels.get(NAMESPACE_LABEL, ""))
+        if other.id != service.id
+        and other.job is None
+        and _get_repository(other.spec) == _get_repository(spec)
+        and all(target.id != service.id for target in _list_dependencies(view, other.spec))
+        and (container := other.spec.TaskTemplate.ContainerSpec) is not None
+        for mount in container.Mounts
+        if mount.Source and "{{" not in mount.Source and drain_order.may_share_data(mount)
+    }
+
+
+def _list_dependencies(view: View | Transaction, spec: ServiceSpec) -> list[Service]:
+    targets = (find_service(view, spec, item.name) for item in parse_dependencies(spec))
+    return [target for target in targets if target is not None]
+
+
+def _get_repository(spec: ServiceSpec) -> str:
+    """Return the image without its tag and digest, which change in the course of a deploy."""
+    container = spec.TaskTemplate.ContainerSpec
+    path, _, name = ("" if container is None else container.Image).partition("@")[0].rpartition("/")
+    return f"{path}/{name.partition(':')[0]}"

@@ -1,0 +1,247 @@
+"""No task stops before its replacement can start, on the manager's real loops in virtual time."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+from msgspec.structs import replace
+
+from api.types.resources import ResourceObject, ResourceRequirements
+from api.types.services import ServiceSpec, UpdateConfig
+from api.types.tasks import Placement, RestartPolicy, TaskState
+from manager.cluster.tasks.render import to_api
+from manager.core.dispatcher.node_status import mark_paused
+from manager.core.objects.task import Task
+from manager.overview.core.deploys import check_update
+from tests.stateful.cluster import NODES
+from tests.stateful.specs import with_container
+from tests.stateful.test_drains import HOST_PORT, VOLUME, Operator
+from tests.unit.manager.core.orchestrator.world import GLOBAL, replicas, spec
+
+S = TaskState
+ON_W1 = Placement(Constraints=["node.id==w1"])
+RESERVED = ResourceRequirements(Reservations=ResourceObject(MemoryBytes=600 << 20))
+FULL_NODES = {
+    "host port": replace(spec(replicas(3)), EndpointSpec=HOST_PORT),
+    "global host port": replace(spec(GLOBAL), EndpointSpec=HOST_PORT),
+    "replicas per node": spec(replicas(3), Placement=Placement(MaxReplicas=1)),
+    "reservation": spec(replicas(3), Resources=RESERVED),
+}
+
+
+@pytest.fixture
+def cluster() -> Iterator[Operator]:
+    cluster = Operator()
+    for node_id in NODES:
+        resources = ResourceObject(MemoryBytes=1000 << 20)
+        cluster.agents[node_id].resources = resources
+        cluster.call(
+            cluster.leader.change_node(
+                node_id,
+                lambda n, r=resources: replace(n, description=replace(n.description, Resources=r)),
+            )
+        )
+    yield cluster
+    violations = cluster.disruptions.violations
+    cluster.close()
+    assert violations == []
+
+
+def update_image(cluster: Operator, **changes: object) -> None:
+    cluster.update(replace(with_container(cluster.service().spec, Image="b"), **changes))
+
+
+def list_serving(cluster: Operator) -> list[Task]:
+    return [task for task in cluster.running() if task.desired_state is S.RUNNING]
+
+
+def list_images(cluster: Operator) -> list[str]:
+    return [task.spec.ContainerSpec.Image for task in list_serving(cluster)]
+
+
+def reject_tasks(cluster: Operator, *, rejects: bool = True) -> None:
+    for agent in cluster.agents.values():
+        agent.rejects_tasks = rejects
+
+
+@pytest.mark.parametrize("service_spec", FULL_NODES.values(), ids=FULL_NODES)
+def test_replacement_takes_the_room_of_its_old_task(
+    cluster: Operator, service_spec: ServiceSpec
+) -> None:
+    cluster.create(service_spec)
+
+    update_image(cluster)
+    cluster.wait(15)
+
+    assert list_images(cluster) == ["b"] * 3
+    assert cluster.service().update_status.Message == "update completed"
+
+
+@pytest.mark.parametrize("service_spec", FULL_NODES.values(), ids=FULL_NODES)
+def test_old_task_runs_on_if_its_replacement_cannot_be_prepared(
+    cluster: Operator, service_spec: ServiceSpec
+) -> None:
+    cluster.create(service_spec)
+    reject_tasks(cluster)
+
+    update_image(cluster)
+    cluster.wait(20)
+
+    assert (list_images(cluster), cluster.service().update_status.State) == (["a"] * 3, "paused")
+
+
+def test_later_attempt_still_starts_only_after_the_old_task_has_ended(cluster: Operator) -> None:
+    cluster.create(with_container(spec(replicas(1)), Mounts=VOLUME))
+    (old,) = cluster.running()
+    reject_tasks(cluster)
+    update_image(cluster)
+    cluster.wait(100)  # longer than a replacement waits for a task that does not stop
+
+    reject_tasks(cluster, rejects=False)
+    cluster.wait(15)
+
+    (new,) = cluster.running()
+    assert new.spec.ContainerSpec.Image == "b"
+    assert new.running_ns - cluster.view.tasks.require(old.id).ended_ns >= 0.4 * 10**9
+
+
+def test_replacement_that_may_not_restart_is_not_created_again(cluster: Operator) -> None:
+    config = UpdateConfig(Parallelism=1, FailureAction="continue")
+    cluster.create(spec(replicas(1), update=config, restart=RestartPolicy(Condition="none")))
+    reject_tasks(cluster)
+
+    update_image(cluster)
+    cluster.wait(20)
+
+    assert (list_images(cluster), len(cluster.view.tasks)) == (["a"], 2)
+
+
+def test_update_waits_for_a_node_that_takes_no_tasks(cluster: Operator) -> None:
+    cluster.create(spec(replicas(1), Placement=ON_W1))
+    cluster.call(cluster.leader.change_node("w1", mark_paused))
+
+    update_image(cluster)
+    cluster.wait(15)
+
+    service = cluster.service()
+    (error,) = filter(None, (to_api(task, cluster.view).Status.Err for task in cluster.view.tasks))
+    (finding,) = check_update(cluster.view, service, cluster.leader.store.now_ns())
+    assert list_images(cluster) == ["a"]
+    assert "not available for new tasks" in error
+    assert service.update_status.Message == (
+        f"update in progress; old tasks keep running: web.1: {error}"
+    )
+    assert (finding.Reason, finding.Message) == ("update-waiting", service.update_status.Message)
+
+
+def test_new_constraint_that_no_node_meets_stops_nothing(cluster: Operator) -> None:
+    cluster.create(spec(replicas(1)))
+    (old,) = cluster.running()
+
+    cluster.update(spec(replicas(1), Placement=Placement(Constraints=["node.labels.a==b"])))
+    cluster.wait(1)
+    cluster.set_availability(old.node_id, "pause")
+    cluster.set_availability(old.node_id, "active")  # the constraint enforcer checks the node
+    cluster.wait(15)
+
+    assert [task.id for task in list_serving(cluster)] == [old.id]
+
+
+def test_update_waits_for_a_dependency(cluster: Operator) -> None:
+    cluster.create(spec(replicas(1)))
+
+    update_image(cluster, Labels={"skep.depends_on": "db"})
+    cluster.wait(15)
+    images, message = list_images(cluster), cluster.service().update_status.Message
+    cluster.create(spec(replicas(1)), Name="db")
+    cluster.wait(2)
+
+    assert (images, list_images(cluster)) == (["a"], ["b"])
+    assert message.endswith("web.1: waits for db to be healthy")
+
+
+@pytest.mark.parametrize("service_spec", FULL_NODES.values(), ids=FULL_NODES)
+def test_task_that_crashes_while_its_replacement_waits_is_restarted_and_stops_first(
+    cluster: Operator, service_spec: ServiceSpec
+) -> None:
+    cluster.create(service_spec)
+    update_image(cluster, Labels={"skep.depends_on": "db"})
+    cluster.wait(1)
+
+    async def crash() -> None:
+        for agent in cluster.agents.values():
+            agent.kill_all()
+
+    cluster.call(crash())
+    cluster.wait(10)
+    restarted = list_serving(cluster)
+    cluster.create(spec(replicas(1)), Name="db")
+    cluster.wait(20)
+
+    assert [task.spec.ContainerSpec.Image for task in restarted] == ["a"] * 3
+    assert list_images(cluster) == ["b"] * 3
+    ends_ns = {t.node_id: cluster.view.tasks.require(t.id).ended_ns for t in restarted}
+    assert all(task.running_ns > ends_ns[task.node_id] for task in cluster.running())
+
+
+def test_ending_lease_stops_no_task_that_cannot_be_replaced(cluster: Operator) -> None:
+    cluster.create(spec(replicas(1)))
+    (old,) = cluster.running()
+    reject_tasks(cluster)
+
+    async def end_leases() -> None:
+        cluster.agents[old.node_id].end_leases()
+
+    cluster.call(end_leases())
+    cluster.wait(20)
+    serving = [task.id for task in list_serving(cluster)]
+    reject_tasks(cluster, rejects=False)
+    cluster.wait(20)
+
+    assert serving == [old.id]
+    assert [task.id != old.id for task in cluster.running()] == [True]
+
+
+def test_drain_keeps_a_task_without_another_node_until_the_deadline(cluster: Operator) -> None:
+    cluster.create(spec(replicas(1), Placement=ON_W1))
+
+    cluster.drain("w1", deadline_s=30)
+    cluster.wait(20)
+    images, (reason,) = list_images(cluster), cluster.reasons("w1")
+    cluster.wait(15)
+
+    assert (images, reason[:34]) == (["a"], "waits for a node: no suitable node")
+    assert (cluster.running(), cluster.status("w1").State) == ([], "forced")
+
+
+def test_plain_drain_stops_a_task_without_another_node(cluster: Operator) -> None:
+    cluster.create(spec(replicas(1), Placement=ON_W1))
+
+    cluster.set_availability("w1", "drain")
+    cluster.wait(5)
+
+    assert (cluster.running(), cluster.status("w1").State) == ([], "complete")
+
+
+def test_drain_stops_a_task_that_a_constraint_keeps_with_its_volume(cluster: Operator) -> None:
+    cluster.create(with_container(spec(replicas(1), Placement=ON_W1), Mounts=VOLUME))
+
+    cluster.drain("w1")
+    cluster.wait(5)
+
+    assert (cluster.running(), cluster.status("w1").State) == ([], "complete")
+
+
+def test_drain_keeps_a_task_whose_replacement_cannot_be_prepared(cluster: Operator) -> None:
+    cluster.create(spec(replicas(1)))
+    (old,) = cluster.running()
+    reject_tasks(cluster)
+
+    cluster.drain(old.node_id)
+    cluster.wait(20)
+    serving = [task.id for task in list_serving(cluster)]
+    reject_tasks(cluster, rejects=False)
+    cluster.wait(10)
+
+    assert (serving, cluster.status(old.node_id).State) == ([old.id], "complete")
