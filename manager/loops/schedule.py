@@ -201,7 +201,7 @@ def create_scheduler(get_view: Callable[[], View]) -> Scheduler:
         if not task.service_id:
             return []
         if not task.slot:
-            return self._store.view().tasks.by(service=task.service_id, node=task.node_id)
+            return get_view().tasks.by(service=task.service_id, node=task.node_id)
         return get_view().tasks.by(slot=slot_key(task.service_id, task.slot))
 
     return Scheduler(

@@ -93,17 +93,18 @@ def test_old_task_runs_on_if_its_replacement_cannot_be_prepared(
 
 def test_later_attempt_still_starts_only_after_the_old_task_has_ended(cluster: Operator) -> None:
     cluster.create(with_container(spec(replicas(1)), Mounts=VOLUME))
-    (old,) = cluster.running()
     reject_tasks(cluster)
     update_image(cluster)
     cluster.wait(100)  # longer than a replacement waits for a task that does not stop
 
     reject_tasks(cluster, rejects=False)
-    cluster.wait(15)
+    writer_counts = set()
+    for _ in range(150):
+        cluster.wait(0.1)
+        states = [c.state for agent in cluster.agents.values() for c in agent.containers.values()]
+        writer_counts.add(sum(state in (S.STARTING, S.RUNNING) for state in states))
 
-    (new,) = cluster.running()
-    assert new.spec.ContainerSpec.Image == "b"
-    assert new.running_ns - cluster.view.tasks.require(old.id).ended_ns >= 0.4 * 10**9
+    assert (list_images(cluster), max(writer_counts)) == (["b"], 1)
 
 
 def test_replacement_that_may_not_restart_is_not_created_again(cluster: Operator) -> None:

@@ -331,7 +331,7 @@ class Scheduler:
         if sample is None:
             return []
         task_ids = self._pending.unassigned(version, batch_size)
-        decisions = self._keep_with_volumes(sample, task_ids) or self._retry_in_place(
+        decisions = self._keep_in_place(sample, task_ids) or self._retry_in_place(
             self._place(sample, task_ids, now_ns)
         )
         self._record_assignments(version, decisions)
@@ -350,10 +350,11 @@ class Scheduler:
             decisions += remaining
         return decisions
 
-    def _keep_with_volumes(self, sample: Task, task_ids: list[str]) -> list[Decision]:
-        """Place the replacements that their old tasks' ports or reservations would drive away."""
+    def _keep_in_place(self, sample: Task, task_ids: list[str]) -> list[Decision]:
+        """Place the tasks that would otherwise leave their volumes, or take another slot's room."""
         if not self._get_requirements(sample).writes_volume:
-            return []
+            tasks = filter(None, map(self._pending.task, task_ids))
+            task_ids = [task.id for task in tasks if task.attempt and not task.replaced_task_id]
         return [*filter(None, map(self._place_in_place, task_ids))]
 
     def _retry_in_place(self, decisions: list[Decision]) -> list[Decision]:
