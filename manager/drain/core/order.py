@@ -10,6 +10,7 @@ from api.label_values import unquote
 from api.types.containers import Mount
 from api.types.gateway import PORT_LABEL
 from api.types.services import ServiceSpec, UpdateOrder
+from api.types.stacks import NAMESPACE_LABEL
 from api.types.tasks import TaskSpec
 from manager.claims.core.labels import is_stateful
 from manager.core.allocator.vips import get_network_attachments
@@ -39,8 +40,12 @@ def _explain_default_order(spec: ServiceSpec, old: TaskSpec) -> str:
         return f"it mounts the cluster volume {mounts[0].Source}"
     if path := find_written_source("bind", spec.TaskTemplate, old):
         return f"it writes to {path}"
-    if spec.UpdateConfig is not None and spec.UpdateConfig.Order:
-        is_start_first = spec.UpdateConfig.Order == UpdateOrder.START_FIRST
+    if spec.UpdateConfig is not None:
+        # Only a stack with the defaults of 0.4.0 stores a config without an order.
+        is_default = not spec.UpdateConfig.Order and NAMESPACE_LABEL in spec.Labels
+        is_start_first = spec.UpdateConfig.Order == UpdateOrder.START_FIRST or (
+            is_default and takes_traffic(spec)
+        )
         return "" if is_start_first else "its update order is stop-first"
     return "" if _may_have_clients(spec) else "it has no port and no network"
 
@@ -101,6 +106,10 @@ def may_share_data(mount: Mount) -> bool:
     return bool(mount.VolumeOptions and mount.VolumeOptions.DriverConfig)
 
 
+def takes_traffic(spec: ServiceSpec) -> bool:
+    """Return whether a service publishes a port, or has an HTTP port."""
+    return PORT_LABEL in spec.Labels or bool(spec.EndpointSpec and spec.EndpointSpec.Ports)
+
+
 def _may_have_clients(spec: ServiceSpec) -> bool:
-    has_ports = spec.EndpointSpec is not None and bool(spec.EndpointSpec.Ports)
-    return has_ports or PORT_LABEL in spec.Labels or bool(get_network_attachments(spec))
+    return takes_traffic(spec) or bool(get_network_attachments(spec))

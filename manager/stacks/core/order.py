@@ -19,6 +19,7 @@ from manager.core.scheduler.requirements import host_ports, list_cluster_mounts
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.drain.core import order as drain_order
+from manager.drain.core.order import takes_traffic
 from manager.stacks.core.history import get_defaults
 from manager.stacks.core.members import list_services
 
@@ -40,11 +41,6 @@ def keep_unset_order(normalized: ServiceSpec, sent: ServiceSpec) -> ServiceSpec:
         UpdateConfig=restore(normalized.UpdateConfig, sent.UpdateConfig),
         RollbackConfig=restore(normalized.RollbackConfig, sent.RollbackConfig),
     )
-
-
-def takes_traffic(spec: ServiceSpec) -> bool:
-    """Return whether a service publishes a port, or has an HTTP port."""
-    return PORT_LABEL in spec.Labels or bool(spec.EndpointSpec and spec.EndpointSpec.Ports)
 
 
 def explain_no_overlap(view: View | Transaction, service: Service) -> str:
