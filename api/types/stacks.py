@@ -65,6 +65,8 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     RegistryAuth: credentials by service name, encoded as in X-Registry-Auth. Other services keep
     their stored credentials.
     Deadline: nanoseconds without progress after which the deploy is rolled back.
+    Replace: end a deploy in progress, and undo it too if this deploy fails.
+    SkipCanary: update services without their rollouts.
     Message, Commit: notes for the history. CheckoutCommit stands in for an empty Commit, unless the
     stack has the defaults 0.3.0.
     PlanID: deploy only if the changes are still those of this plan.
@@ -82,6 +84,8 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Message: str = ""
     Commit: str = ""
     CheckoutCommit: str = ""
+    Replace: bool = False
+    SkipCanary: bool = False
     PlanID: str = ""
     Defaults: StackDefaults | None = None
     RestoreSecrets: bool | None = None
@@ -222,7 +226,7 @@ class DeployState(StrEnum):
     ROLLED_BACK = "rolled_back"
     ROLLBACK_FAILED = "rollback_failed"
     SUPERSEDED = "superseded"
-    """Another command replaced or removed a service during the deploy."""
+    """Another command replaced or removed a service during the deploy, or replaced the deploy."""
 
     @property
     def is_final(self) -> bool:

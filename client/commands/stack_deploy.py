@@ -29,6 +29,12 @@ from client.commands.stack_format import (
     format_plan,
     format_rollback_plan,
 )
+from client.commands.stack_hotfix import (
+    add_hotfix_flags,
+    allow_waiting,
+    send_in_turn,
+    with_hotfix_flags,
+)
 from client.commands.stack_notes import add_commit_flag, add_message_flag, with_notes
 from client.commands.stack_secrets import (
     add_secret_flags,
@@ -46,7 +52,7 @@ from client.output.hazards import merge_hazards, print_hazards
 from client.output.terminal import print_error, print_lines, print_warning, print_warnings
 from client.waiting import is_transient, parse_seconds
 
-_NEWER_FLAGS = ("message", "commit")
+_NEWER_FLAGS = ("message", "commit", "replace", "skip_canary")
 
 
 def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
@@ -75,6 +81,7 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
         "newest, and another keeps its own)",
     )
     add_secret_flags(parser)
+    add_hotfix_flags(parser)
 
 
 def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
@@ -142,7 +149,10 @@ def _add_plan_arguments(parser: argparse.ArgumentParser) -> None:
 def _plan(args: argparse.Namespace) -> int:
     api = connect(args)
     request, hazards = _build_request(api, args)
+    request = with_hotfix_flags(request, args)
+    require_newer_manager(api, _list_newer_flags(args))
     plan = api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
+    plan = allow_waiting(plan, args)
     if args.restore_secrets is False:
         check_plan_keeps_secrets(plan)
     plan = replace(plan, Hazards=merge_hazards(plan.Hazards, hazards))
@@ -172,9 +182,8 @@ def _deploy(args: argparse.Namespace) -> int:
     api = connect(args)
     request, hazards = _build_request(api, args)
     request = replace(request, Deadline=round(args.deadline * 1e9), PlanID=args.plan or "")
-    return _start(
-        api, args, request.Spec.Name, "deploy", with_notes(request, args), hazards=hazards
-    )
+    request = with_hotfix_flags(with_notes(request, args), args)
+    return _start(api, args, request.Spec.Name, "deploy", request, hazards=hazards)
 
 
 def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
@@ -225,8 +234,9 @@ def _start(
     if args.restore_secrets is False:
         check_keeps_secrets(api, stack, body)
     require_newer_manager(api, _list_newer_flags(args))
+    send = partial(api.post, api_path("stacks", stack, verb), StackDeployResponse, body=body)
     try:
-        response = api.post(api_path("stacks", stack, verb), StackDeployResponse, body=body)
+        response = send_in_turn(api, args, stack, send)
     except SkepError as error:
         if not is_transient(error):
             raise
@@ -235,6 +245,8 @@ def _start(
             f"If the {verb} has started, it continues: see `skep stack status {stack}`."
         )
         return ExitCode.UNKNOWN
+    if isinstance(response, ExitCode):
+        return response
     response = replace(response, Hazards=merge_hazards(response.Hazards, hazards))
     print_hazards(response.Hazards)
     for warning in response.Warnings:
@@ -289,6 +301,7 @@ DEPLOY = Command(
         "skep stack deploy -c shop.yml shop",
         "skep stack deploy -c shop.yml -c prod.yml --prune --with-registry-auth shop",
         "skep stack deploy -c shop.yml --until-paused shop  # return at a canary's gate",
+        "skep stack deploy -c shop.yml --replace --skip-canary -m 'Fix the login' shop",
     ),
     add_arguments=_add_deploy_arguments,
     run=_deploy,

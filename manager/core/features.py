@@ -89,6 +89,7 @@ COMPATIBILITY_LEVELS: Final = Feature(
     name="compatibility levels", schema=4, routes=("/cluster/compatibility",)
 )
 STACK_DEFAULTS: Final = Feature(name="the stack defaults of 0.4.0", schema=4)
+HOTFIXES: Final = Feature(name="hotfixes", schema=4, stack_fields=("Replace", "SkipCanary"))
 REVISION_NOTES: Final = Feature(
     name="messages and commits of revisions", schema=4, stack_fields=("Message", "Commit")
 )
@@ -214,6 +215,7 @@ FEATURES: Final = (
     _KEPT_SECRETS,
     Feature(name="plans of rollbacks", schema=4, routes=("/stacks/*/rollback/plan",)),
     REVISION_NOTES,
+    HOTFIXES,
     Feature(
         name="one-off tasks and runs of jobs",
         schema=4,

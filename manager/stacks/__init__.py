@@ -8,6 +8,7 @@
     phases.py        spread them over the deploy's steps (core/phases.py, core/pulls.py)
     transitions.py   start a revision; carry out the state machine's decisions
     loop.py          run the state machine (core/machine.py) on the leader
+    core/hotfix.py   let a deploy replace the one in progress
     task_output.py   read the last output of failed tasks; core/masking.py hides their secrets
     status.py        list stacks, their progress and their history
     logs.py          read the merged log of a stack's services

@@ -15,7 +15,7 @@ from manager.cluster.configs import CONFIG
 from manager.cluster.networks.create import add_network, parse_network_request
 from manager.cluster.secrets import SECRET
 from manager.core.compatibility import get_level
-from manager.core.features import STACK_DEFAULTS, FeatureUnavailable
+from manager.core.features import HOTFIXES, STACK_DEFAULTS, FeatureUnavailable
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
 from manager.core.objects.secret import Secret
@@ -26,6 +26,7 @@ from manager.secrets.core.references import with_versions
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
 from manager.stacks.core.admission import check_project, iter_hopeless_dependencies
+from manager.stacks.core.hotfix import find_in_progress, with_rotations
 from manager.stacks.core.members import (
     list_contents,
     list_networks,
@@ -44,11 +45,16 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
     spec = request.Spec
     if request.Defaults is StackDefaults.V0_4 and changeset.tx.schema < STACK_DEFAULTS.schema:
         raise FeatureUnavailable(STACK_DEFAULTS)
+    if (request.Replace or request.SkipCanary) and changeset.tx.schema < HOTFIXES.schema:
+        raise FeatureUnavailable(HOTFIXES)
+    if request.Replace and (running := find_in_progress(changeset.tx, changeset.stack)):
+        changeset.replaced = with_rotations(changeset.tx, running)
     changeset.defaults = request.Defaults or changeset.defaults
     if changeset.defaults is StackDefaults.V0_4:
         request = replace(request, Spec=with_single_attempts(request.Spec))
     write_objects(changeset, request)
     add_login_hazards(changeset, request)
+    leftover_ids = [] if changeset.replaced is None else changeset.replaced.created_ids
     declared = {
         *(("service", service.Name) for service in spec.Services),
         *(("network", n) for n in (*(n.Name for n in spec.Networks), *spec.ExternalNetworks)),
@@ -56,7 +62,9 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
         *(("config", n) for n in (*(c.Name for c in spec.Configs), *spec.ExternalConfigs)),
     }
     for kind, name, object_id in _list_members(changeset):
-        if (kind, name) not in declared and request.Prune:
+        # No release has had the services and networks that a replaced deploy has added.
+        is_leftover = kind in ("service", "network") and object_id in leftover_ids
+        if (kind, name) not in declared and (request.Prune or is_leftover):
             _prune_later(changeset, kind, name, object_id)
         elif (kind, name) not in declared and kind == "service":
             changeset.warn(kind, name, ["it is not in the file, and stays: --prune removes it"])
@@ -74,6 +82,7 @@ def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
     if request.Project is not None and changeset.defaults is StackDefaults.V0_4:
         check_project(request.Project)
         changeset.project = request.Project
+    changeset.skips_canary = request.SkipCanary
     for network in spec.Networks:
         with changeset.attempt("network", network.Name):
             labels = changeset.with_namespace(network.Labels)

@@ -10,7 +10,7 @@ from api.errors import SkepError, strip_rpc_prefix
 from api.types.hazards import Hazard, HazardKind
 from api.types.projects import StackProject
 from api.types.stacks import NAMESPACE_LABEL, FieldChange, StackChange, StackDefaults
-from manager.core.objects.stack import DeployStep, StackSnapshot, WatchedService
+from manager.core.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.stacks.core.history import find_latest, get_defaults
@@ -30,6 +30,7 @@ class Changeset:
     admit:       judges the writes for one object, where no request's store does.
     defaults:    those of the stack, which the changeset's revision stores.
     restores_secrets:  whether secrets may return to earlier values; None leaves it to `defaults`.
+    replaced:    the deploy in progress whose place this one takes.
     steps:       those of a deploy that has several.
     target:      the stack after all steps, if their writes are not in the transaction.
     """
@@ -47,6 +48,8 @@ class Changeset:
     admit: Callable[[], None] = lambda: None
     hazards: list[Hazard] = field(default_factory=list)
     restores_secrets: bool | None = None
+    skips_canary: bool = False
+    replaced: StackRevision | None = None
     defaults: StackDefaults = field(init=False)
     project: StackProject | None = field(init=False)
     steps: list[DeployStep] = field(default_factory=list)

@@ -25,6 +25,7 @@ from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.source_specs import keeps_value
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.history import find_latest
+from manager.stacks.core.hotfix import is_undone_value
 
 _CHANGE_ON_SERVER = "change it in the database too, as with PostgreSQL's ALTER ROLE"
 
@@ -35,6 +36,10 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
     is_own_file = spec.Driver is None and bool(spec.Data) and changeset.owns(current.spec.Labels)
     number = find_replaced_number(tx.secrets, current, spec.Data) if is_own_file else 0
     if not number or not _keeps(changeset) or _is_taken_back(changeset, current, spec.Data):
+        return spec
+    if changeset.restores_secrets is None and is_undone_value(
+        tx, changeset.stack, current, spec.Data
+    ):
         return spec
     _add_hazard(
         changeset,

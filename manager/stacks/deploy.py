@@ -45,6 +45,7 @@ from manager.stacks.apply import apply_snapshot, apply_spec
 from manager.stacks.changeset import Changeset, describe_fault
 from manager.stacks.core.admission import check_deadline, check_stack_spec
 from manager.stacks.core.history import find_latest, find_matching, list_revisions
+from manager.stacks.core.hotfix import find_in_progress, list_running_jobs
 from manager.stacks.core.machine import fail
 from manager.stacks.core.members import list_services, take_snapshot
 from manager.stacks.core.notes import check_notes, record_notes
@@ -81,7 +82,20 @@ class DeployInProgress(Conflict):
         stack, state = revision.stack, revision.state.replace("_", " ")
         super().__init__(
             f"revision {revision.number} of stack {stack} is still {state}: wait for it with "
-            f"`skep stack status --watch {stack}`, or end it with `skep stack rollback {stack}`"
+            f"`skep stack status --watch {stack}`, or end it with `skep stack rollback {stack}`. "
+            "A deploy with --queue waits for it, and one with --replace takes its place; add "
+            "--skip-canary for a hotfix"
+        )
+
+
+class JobInProgress(Conflict):
+    """A deploy cannot be replaced in the middle of a job, such as a migration."""
+
+    def __init__(self, revision: StackRevision, jobs: Sequence[str]) -> None:
+        super().__init__(
+            f"revision {revision.number} of stack {revision.stack} is still running the job "
+            f"{jobs[0]}: try again after its end, or stop it with `skep stack rollback "
+            f"{revision.stack}`"
         )
 
 
@@ -90,8 +104,8 @@ async def plan_stack(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
     request = await _prepare_request(env, request)
     plan = await _plan(env, request, await check_request_images(env, request))
     try:
-        _check_idle(env.store.view(), request.Spec.Name)
-    except DeployInProgress as error:
+        _check_idle(env.store.view(), request.Spec.Name, may_replace=request.Replace)
+    except (DeployInProgress, JobInProgress) as error:
         plan = replace(plan, Errors=[error.message, *plan.Errors])
     if env.rights is UNRESTRICTED:
         return plan
@@ -162,7 +176,8 @@ async def deploy_stack(
 ) -> StackDeployResponse:
     """Write all of a stack's changes and its new revision, or nothing.
 
-    Errors:  StackRefused, InvalidArgument, DeployInProgress; Conflict if the plan is outdated.
+    Errors:  StackRefused, InvalidArgument, DeployInProgress, JobInProgress; Conflict if the plan
+             is outdated.
     """
     stack = request.Spec.Name
     request = await _prepare_request(env, request)
@@ -170,7 +185,7 @@ async def deploy_stack(
     plan = await _plan(env, request, images)
 
     def change(tx: Transaction) -> StackDeployResponse:
-        _check_idle(tx, stack)
+        _check_idle(tx, stack, may_replace=request.Replace)
         if plan.Errors:
             raise StackRefused(stack, plan.Errors)
         images.check_kept(tx)
@@ -384,10 +399,12 @@ def _commit(
     )
 
 
-def _check_idle(tx: View | Transaction, stack: str) -> None:
-    latest = find_latest(tx, stack)
-    if latest is not None and not latest.state.is_final:
-        raise DeployInProgress(latest)
+def _check_idle(tx: View | Transaction, stack: str, *, may_replace: bool = False) -> None:
+    running = find_in_progress(tx, stack)
+    if running is not None and not may_replace:
+        raise DeployInProgress(running)
+    if running is not None and (jobs := list_running_jobs(tx, running)):
+        raise JobInProgress(running, jobs)
 
 
 def _abort(tx: Transaction, stack: str, author: str) -> int:

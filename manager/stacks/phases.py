@@ -32,6 +32,7 @@ from manager.secrets.core.names import get_original_name
 from manager.stacks.apply import write_objects
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import get_kind
+from manager.stacks.core.hotfix import list_versions_of
 from manager.stacks.core.members import list_services, take_snapshot
 from manager.stacks.core.phases import DependencyGraph, build_graph, order_steps
 from manager.stacks.core.pulls import plan_pulls
@@ -273,7 +274,10 @@ def _with_changes(
     names = {watched.name for watched in changeset.watched}
     replaced_ids = {c.id for c in before.contents} - {c.id for c in after.contents}
     replaced_ids.difference_update(revision.pruned_ids)
-    old_services = {name: before.services[name] for name in names & before.services.keys()}
+    # After a replaced deploy, the baseline has older versions than the step has found.
+    replaced_ids = list_versions_of(tx, baseline.contents, replaced_ids)
+    own_names = names.difference(revision.inherited_names)
+    old_services = {name: before.services[name] for name in own_names & before.services.keys()}
     new_services = {name: after.services[name] for name in names}
     return replace(
         revision,

@@ -64,13 +64,21 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     spec = keep_equivalent_tasks(service.spec, spec)
     registry_auth = saved.registry_auth or service.registry_auth
     fields = _diff(tx, service.spec, spec)
-    if not fields and not has_stalled(tx, service, tx.now_ns):
+    ends_canary = changeset.skips_canary and active_rollout(tx, service.id) is not None
+    if not fields and not ends_canary and not has_stalled(tx, service, tx.now_ns):
         if registry_auth != service.registry_auth:
             tx.services.update(replace(service, registry_auth=registry_auth))
         _watch_if_updating(changeset, service)
         return
     updated = replace(with_new_spec(service, spec, tx.now_ns), registry_auth=registry_auth)
-    warnings = store_update(tx, service, updated, changeset.author, changeset.monitor)
+    warnings = store_update(
+        tx,
+        service,
+        updated,
+        changeset.author,
+        changeset.monitor,
+        skips_rollout=changeset.skips_canary,
+    )
     rollout = active_rollout(tx, service.id)
     is_empty = spec.Mode.Replicated is not None and not spec.Mode.Replicated.Replicas
     # The autoscaler gives a rollout its first task.

@@ -32,6 +32,7 @@ from manager.stacks.core.history import (
     list_referring_revisions,
     trim_history,
 )
+from manager.stacks.core.hotfix import end_replaced, list_written, take_over
 from manager.stacks.core.machine import advance, fail, without_next_steps
 from manager.stacks.core.members import (
     list_contents,
@@ -53,7 +54,9 @@ def start_revision(
     A baseline that other commands have made is recorded first, so that a rollback can return to it.
     """
     tx, stack = changeset.tx, changeset.stack
-    if baseline.services and changeset.changes and find_matching(tx, stack, baseline) is None:
+    if replaced := changeset.replaced:
+        store_revision(tx, replaced, end_replaced(replaced, changeset.author, tx.now_ns))
+    elif baseline.services and changeset.changes and find_matching(tx, stack, baseline) is None:
         taken_over = StackRevision(
             id="",
             stack=stack,
@@ -83,7 +86,7 @@ def start_revision(
         project=changeset.project,
         next_steps=changeset.steps,
     )
-    return add_revision(tx, revision)
+    return add_revision(tx, take_over(tx, replaced, revision) if replaced else revision)
 
 
 def advance_deploy(tx: Transaction, stack: str, failed_tasks: list[FailedTask] | None) -> None:
@@ -138,7 +141,7 @@ def undo_deploy(tx: Transaction, revision: StackRevision) -> Changeset:
     """Restore all that can be restored. New services go first, to free their ports and hosts."""
     _remove_services(tx, revision, revision.created_ids)
     changeset = Changeset(tx, revision.stack, _ROLLBACK_AUTHOR, admit=partial(_admit, tx, revision))
-    names = {watched.name for watched in revision.watched}  # the others were never written
+    names = list_written(revision)
     written = {name: saved for name, saved in revision.baseline.services.items() if name in names}
     baseline = replace(revision.baseline, services=written)
     apply_baseline(changeset, baseline, revision.meta.created_ns)
@@ -160,6 +163,7 @@ def _without_deploy_state(revision: StackRevision) -> StackRevision:
         watched=[],
         ready_ids=[],
         created_ids=[],
+        inherited_names=[],
         pruned_ids=[],
         entitlements=None,
     )

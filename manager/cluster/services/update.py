@@ -141,7 +141,13 @@ def _restore_hidden_values(
 
 
 def store_update(
-    tx: Transaction, service: Service, updated: Service, author: str, monitor: RolloutMonitor | None
+    tx: Transaction,
+    service: Service,
+    updated: Service,
+    author: str,
+    monitor: RolloutMonitor | None,
+    *,
+    skips_rollout: bool = False,
 ) -> list[str]:
     """Admit and store a service with a new spec, and start its rollout; return warnings.
 
@@ -151,7 +157,7 @@ def store_update(
     stored = tx.services.update(updated)
     check_cycles(tx, stored)
     previous_rollout = tx.rollouts.get(service.id)
-    record_service_change(tx, service, stored, author)
+    record_service_change(tx, service, stored, author, skips_rollout=skips_rollout)
     return [
         *certificate_warnings,
         *describe_older_versions(tx, stored.spec.TaskTemplate),

@@ -102,6 +102,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     next_steps:   the steps that have not begun.
     ready_ids:    the watched services that have become ready.
     created_ids:  the objects that the deploy has created, and that a rollback removes.
+    inherited_names:  the services that a replaced deploy has written, and a rollback restores.
     pruned_ids:   the objects to remove once the deploy has succeeded.
     entitlements: those of a restricted author, which limit the deploy's later writes; else None.
     confinement:  that of the services which a restricted author writes.
@@ -124,6 +125,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     watched: list[WatchedService] = field(default_factory=list)
     ready_ids: list[str] = field(default_factory=list)
     created_ids: list[str] = field(default_factory=list)
+    inherited_names: list[str] = field(default_factory=list)
     pruned_ids: list[str] = field(default_factory=list)
     progress_ns: int = 0
     deadline_ns: int = 0

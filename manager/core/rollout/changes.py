@@ -93,7 +93,9 @@ def _get_revision(view: View | Transaction, service: Service, number: int) -> Re
     )
 
 
-def record_service_change(tx: Transaction, before: Service, after: Service, author: str) -> None:
+def record_service_change(
+    tx: Transaction, before: Service, after: Service, author: str, *, skips_rollout: bool = False
+) -> None:
     """Record a user's change of a service: update its history, and start or end a rollout."""
     policy = parse_rollout_policy(after.spec)
     if policy.strategy is not Strategy.ROLLING and tx.schema < KINDS[ROLLOUTS.kind]:
@@ -101,6 +103,10 @@ def record_service_change(tx: Transaction, before: Service, after: Service, auth
     rollout = active_rollout(tx, after.id)
     old_revisions = revisions_of(tx, after.id)
     record_revision(tx, before, after, author)
+    if skips_rollout:  # the updater then replaces the tasks
+        if rollout is not None:
+            supersede_rollout(tx, after, rollout)
+        return
     revisions = revisions_of(tx, after.id)
     if not revisions or (old_revisions and revisions[-1].number == old_revisions[-1].number):
         if rollout is not None:  # no new revision: the rollout continues

@@ -55,6 +55,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "next_steps": 4,
         "confinement": 4,
         "failed_tasks": 4,
+        "inherited_names": 4,
         "message": 4,
         "commit": 4,
         "defaults": 4,

@@ -81,7 +81,7 @@ def without_next_steps(revision: StackRevision) -> StackRevision:
 
 def _has_step_ended(revision: StackRevision, unready: Sequence[ServiceProgress]) -> bool:
     step = revision.step
-    if _find(unready, ServiceState.FAILED):
+    if _find(unready, ServiceState.FAILED, ServiceState.STOPPING):
         return False
     states = {service.state for service in unready if step and service.name in step.services}
     # A service that has its image goes on to wait for its own step.

@@ -30,6 +30,7 @@ from manager.core.store.transaction import Transaction
 from manager.secrets.reload.core.progress import get_ready_ns, is_reloading
 from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_absent
 from manager.stacks.core.diff import is_same_release
+from manager.stacks.core.hotfix import is_running_job
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.pulls import assess_pulls
 from manager.stacks.core.slots import count_wanted_tasks, group_slots, is_outdated
@@ -92,11 +93,21 @@ def _iter_pending_services(
         waiting = ServiceState.WAITING, f"waits for the phase {step.phase}", 0
         for pending in step.pending:
             state, message, wake_ns = pulls.get(pending.name, waiting)
+            if _has_inherited_run(view, revision, pending):
+                state, message = ServiceState.STOPPING, "waits for the end of its earlier run"
             if interference := _describe_interference(view, revision, pending):
                 state, message = ServiceState.SUPERSEDED, interference
             yield ServiceProgress(
                 pending.id, pending.name, state, sanitize_line(message), wake_ns=wake_ns
             )
+
+
+def _has_inherited_run(
+    view: View | Transaction, revision: StackRevision, pending: WatchedService
+) -> bool:
+    """Return whether a job of a replaced deploy has started since, so that a write would end it."""
+    service = view.services.get(pending.id) if pending.name in revision.inherited_names else None
+    return service is not None and is_running_job(view, service)
 
 
 def _describe_interference(
@@ -112,8 +123,13 @@ def _describe_interference(
         or service.spec.Labels.get(NAMESPACE_LABEL) != revision.stack
     ):
         return "another command removed it"
-    is_same = service.spec_version == pending.spec_version or is_same_release(
-        with_network_names(view, service.spec), revision.baseline.services[pending.name].spec
+    # A replaced deploy has left another spec than the baseline's, or there is none.
+    saved = revision.baseline.services.get(pending.name)
+    found = service.previous_spec if service.previous_spec_version == pending.spec_version else None
+    is_same = (
+        service.spec_version == pending.spec_version
+        or (saved and is_same_release(with_network_names(view, service.spec), saved.spec))
+        or (found and is_same_release(service.spec, found))
     )
     return "" if is_same else "another command updated it"
 

@@ -30,6 +30,7 @@ MANAGERS = 3
 pytestmark = needs_docker_cli(25)  # `stack deploy` of jobs
 
 BROKEN = "4"
+LAST_WORDS = "echo refused key $(cat /run/secrets/api_key) >&2; exit 7"
 QUICK = """update_config: {order: start-first, parallelism: 0, monitor: 300ms}
       rollback_config: {parallelism: 0, monitor: 300ms}"""
 LOCAL = {"-c blog.yml": "--resolve-image never -c blog.yml"}
@@ -55,7 +56,7 @@ configs:
 def follower(swarm: Cluster) -> Host:
     """Provide a manager that is not the leader, with the manual's files; load the images."""
     layers = [busybox_layer(), make_layer([ImageFile("bin/migrate", b"#!/bin/sh\n")])]
-    serve, broken = ["httpd", "-f", "-h", "/run/secrets"], ["sh", "-c", "exit 7"]
+    serve, broken = ["httpd", "-f", "-h", "/run/secrets"], ["sh", "-c", LAST_WORDS]
     archive = docker_archive(
         [
             ImageSpec(
@@ -146,6 +147,7 @@ def test_manual_and_a_broken_release_whose_leader_dies(swarm: Cluster, follower:
     output = shell.run(follower, "skep stack status --watch blog", exit_code=1)
     assert "Revision 5 of stack blog has failed, and the stack was rolled back" in output
     assert "non-zero exit (7)" in output
+    assert "    | refused key ***\n" in output
     wait_for_managers(follower, MANAGERS)
     wait_until(lambda: list_images(follower) == ["blog:1"] * 3, "the old tasks", 60)
     wait_until(lambda: fetch_key(follower) == "first", "the old key", 60)

@@ -34,9 +34,11 @@ class Review:
             assert changed is not None
             self.changes.setdefault(table.kind, {})[changed.id] = old, new
         self.service_ids: set[str] = set()
-        self.is_undo = is_undo or any(
-            old and new and not old.state.is_final
-            for old, new in self.list_changes(STACK_REVISIONS)
+        revisions = self.list_changes(STACK_REVISIONS)
+        # A deploy that replaces another also ends that one, but has to keep the limits.
+        self.is_undo = is_undo or (
+            any(old and new and not old.state.is_final for old, new in revisions)
+            and all(old for old, _ in revisions)
         )
 
     def list_changes(self, table: Table[T]) -> list[tuple[T | None, T | None]]:

@@ -14,7 +14,7 @@ from api.types.stacks import (
 )
 from manager.cluster.networks.remove import remove_network
 from manager.core.objects.owners import get_owner
-from manager.stacks.deploy import plan_stack, roll_back_stack
+from manager.stacks.deploy import deploy_stack, plan_stack, roll_back_stack
 from tests.unit.manager.access.admission.harness import (
     IN_SHOP,
     container,
@@ -101,6 +101,21 @@ def test_deploy_in_progress_can_be_undone_above_the_quota(teams):
     roll_back(teams, "alice")
     assert teams.settle() is DeployState.ROLLED_BACK
     assert teams.images == {"web": ["v1"] * 3}
+
+
+def test_deploy_that_replaces_another_keeps_the_quota(teams):
+    teams.apply(Quota=Quota(Tasks=2))
+    teams.start_as("alice", teams.build("shop_web"))
+
+    def replace_with(count):
+        spec = StackSpec(Name="shop", Services=[teams.build("shop_web", replicas(count))])
+        request = StackDeployRequest(Spec=spec, Replace=True)
+        teams.call(deploy_stack(teams.env_of("alice"), request, SYSTEM))
+
+    with refused("the scope shop would use"):
+        replace_with(3)
+    replace_with(2)
+    assert (teams.settle(), teams.revision.Number) == (DeployState.DEPLOYED, 2)
 
 
 def test_rollback_does_not_join_a_network_that_has_changed_hands(teams):

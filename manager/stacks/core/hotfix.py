@@ -1,0 +1,151 @@
+"""Let a deploy replace the one in progress.
+
+The new deploy starts from the stack as it is, half changed, but inherits the way back: if it fails,
+its rollback undoes both deploys. It never ends a job of the replaced deploy that is running.
+"""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Collection
+
+from msgspec.structs import replace
+
+from api.types.stacks import DeployState
+from api.types.tasks import TaskState
+from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
+from manager.core.objects.config import Config
+from manager.core.objects.secret import Secret
+from manager.core.objects.service import Service
+from manager.core.objects.stack import SavedContent, StackRevision, StackSnapshot, WatchedService
+from manager.core.orchestrator.view import is_up
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.secrets.core.history import get_current_since_ns
+from manager.secrets.core.names import get_original_name
+from manager.secrets.core.references import find_newest_versions, with_versions
+from manager.stacks.core.history import find_latest
+
+
+def find_in_progress(view: View | Transaction, stack: str) -> StackRevision | None:
+    """Return the revision of a stack's deploy or rollback that has not ended."""
+    latest = find_latest(view, stack)
+    return None if latest is None or latest.state.is_final else latest
+
+
+def list_running_jobs(view: View | Transaction, revision: StackRevision) -> list[str]:
+    """Return the names of the jobs that a deploy has started, and that still run."""
+    services = (view.services.find(name=name) for name in list_written(revision))
+    return [s.spec.Name for s in filter(None, services) if is_running_job(view, s)]
+
+
+def is_running_job(view: View | Transaction, service: Service) -> bool:
+    """Return whether a job without a schedule has a task that runs, or is about to."""
+    return (
+        service.job is not None
+        and SCHEDULE_LABEL not in service.spec.Labels
+        and any(
+            task.desired_state is not TaskState.READY
+            and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
+            and is_up(view.nodes.get(task.node_id))
+            for task in view.tasks.by(service=service.id)
+        )
+    )
+
+
+def end_replaced(revision: StackRevision, author: str, now_ns: int) -> StackRevision:
+    """Return a revision whose deploy the next revision replaces."""
+    reason = f"replaced by revision {revision.number + 1}" + (f" of {author}" if author else "")
+    if revision.state is DeployState.ROLLING_BACK:
+        reason = f"{revision.reason}; then its rollback was {reason}"
+    return replace(revision, state=DeployState.SUPERSEDED, reason=reason, progress_ns=now_ns)
+
+
+def take_over(tx: Transaction, replaced: StackRevision, revision: StackRevision) -> StackRevision:
+    """Return a new revision that also waits for the writes of `replaced`, and can undo them."""
+    written = list_written(replaced)
+    own = {w.name for step in revision.next_steps for w in step.pending}
+    own |= {watched.name for watched in revision.watched}
+    unwatched = [
+        WatchedService(service.id, name, service.spec_version)
+        for name in written
+        if name not in own
+        and name in revision.snapshot.services
+        and (service := tx.services.find(name=name))
+    ]
+    services = {n: saved for n, saved in revision.baseline.services.items() if n not in written}
+    services |= {n: saved for n, saved in replaced.baseline.services.items() if n in written}
+    return replace(
+        revision,
+        baseline=replace(replaced.baseline, services=services),
+        watched=[*revision.watched, *unwatched],
+        created_ids=[*replaced.created_ids, *revision.created_ids],
+        inherited_names=written,
+    )
+
+
+def with_rotations(tx: Transaction, revision: StackRevision) -> StackRevision:
+    """Return a revision whose baseline has the versions that other commands have made since.
+
+    Its successor starts later, and would take those for the writes of a deploy.
+    """
+    baseline, new_ids, contents = revision.baseline, {}, []
+    for saved in baseline.contents:
+        current = _find_current(tx, saved.id)
+        if current is not None and _is_rotated(revision, saved, current):
+            new_ids[saved.id] = current.id
+            contents.append(SavedContent(current.id, current.spec.Labels))
+        else:
+            contents.append(saved)
+    own_ids = {current.id for saved in contents if (current := _find_current(tx, saved.id))}
+    for service in baseline.services.values():
+        for old_id, newest in find_newest_versions(tx, service.spec.TaskTemplate).items():
+            is_external = newest.id not in own_ids
+            if is_external and get_current_since_ns(newest) > revision.meta.created_ns:
+                new_ids[old_id] = newest.id
+    services = {}
+    for name, service in baseline.services.items():
+        template = with_versions(service.spec.TaskTemplate, new_ids)
+        services[name] = replace(service, spec=replace(service.spec, TaskTemplate=template))
+    snapshot = StackSnapshot(services=services, networks=baseline.networks, contents=contents)
+    return replace(revision, baseline=snapshot)
+
+
+def is_undone_value(tx: Transaction, stack: str, current: Secret, data: bytes) -> bool:
+    """Return whether only the deploy in progress has replaced this data of a secret."""
+    revision = find_in_progress(tx, stack)
+    return revision is not None and any(
+        (version := tx.secrets.get(saved.id)) is not None
+        and get_original_name(version) == current.spec.Name
+        and hmac.compare_digest(version.spec.Data, data)
+        and not _is_rotated(revision, saved, current)
+        for saved in revision.baseline.contents
+    )
+
+
+def list_versions_of(
+    tx: Transaction, contents: Collection[SavedContent], ids: Collection[str]
+) -> set[str]:
+    """Return the ids of the saved contents that are versions of the same names as `ids`."""
+    current_ids = {current.id for id_ in ids if (current := _find_current(tx, id_))}
+    return {
+        saved.id
+        for saved in contents
+        if (current := _find_current(tx, saved.id)) and current.id in current_ids
+    }
+
+
+def list_written(revision: StackRevision) -> list[str]:
+    """Return the names of the services that a deploy, or one that it replaced, has written."""
+    return sorted({*revision.inherited_names, *(watched.name for watched in revision.watched)})
+
+
+def _is_rotated(revision: StackRevision, saved: SavedContent, current: Secret | Config) -> bool:
+    return get_current_since_ns(current) > max(revision.meta.created_ns, saved.replaced_ns)
+
+
+def _find_current(tx: Transaction, version_id: str) -> Secret | Config | None:
+    if secret := tx.secrets.get(version_id):
+        return tx.secrets.find(name=get_original_name(secret))
+    config = tx.configs.get(version_id)
+    return config and tx.configs.find(name=get_original_name(config))
