@@ -27,7 +27,7 @@ from process.tasks import wait_first
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken
 
-TIMEOUT_S: Final = 3.0
+TIMEOUT_S: Final = 5.0
 """How long a rollback waits for the nodes, which are asked at the same time."""
 
 _MAX_RESPONSE_BYTES: Final = 4 << 20

@@ -116,7 +116,7 @@ def test_silent_nodes_delay_the_rollback_only_briefly(shop: Shop) -> None:
 
     assert shop.revision.State is not DeployState.DEPLOYING
     assert [task.Note for task in list_failed(shop)] == [
-        "its log is missing: no response within 3 s"
+        "its log is missing: no response within 5 s"
     ]
 
 

@@ -194,3 +194,19 @@ def test_canary_is_skipped_only_once(shop: Shop, mode) -> None:
 
     assert ({*shop.images["web"]}, shop.plan(hotfix).Changes) == ({"v2"}, [])
     assert shop.deploy(stack(service("web", "v3", mode, labels=CANARY))) is S.PAUSED
+
+
+@pytest.mark.parametrize("steps", ["25:pause,100", "75:pause,100"])
+@pytest.mark.parametrize("image", ["v2", "v3"])
+def test_service_keeps_a_task_when_its_canary_is_cut_short(shop: Shop, steps, image) -> None:
+    labels = {**CANARY, "skep.rollout.steps": steps}
+    shop.deploy(stack(service("web", labels=labels)))
+    shop.deploy(stack(service("web", "v2", labels=labels)))
+
+    shop.start(stack(service("web", image, labels=labels)), Replace=True, SkipCanary=True)
+
+    while not shop.revision.State.is_final:
+        tasks = live_tasks(shop.view, shop.get("web"))
+        assert TaskState.RUNNING in {task.status.State for task in tasks}
+        shop.wait(0.1)
+    assert shop.images == {"web": [image] * 2}
