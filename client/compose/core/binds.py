@@ -76,6 +76,8 @@ class BindPlacer:
     def place(self) -> None:
         """Change the model's services, and add its new secrets and configs."""
         model = self.namespace.model
+        for key, volume in model.get("volumes", {}).items():
+            model["volumes"][key] = self._place_device(key, volume)
         self._written = {self._get_path(m) for m in iterate_local_binds(model) if self._writes(m)}
         for name, original in sorted(model["services"].items()):
             service = model["services"][name] = original.copy()
@@ -84,6 +86,23 @@ class BindPlacer:
                 for mount in original.get("volumes", ())
                 for placed in self._place(name, service, original, mount)
             ]
+
+    def _place_device(self, key: str, volume: Section) -> Section:
+        """Make the folder of a volume with `o: bind` absolute, as Compose does."""
+        options = volume.get("driver_opts", {})
+        device = options.get("device", "")
+        if "bind" not in options.get("o", "").split(",") or not device.startswith("."):
+            return volume
+        placed, source = volume.copy(), _join(self.node_directory, device)
+        placed["driver_opts"] = {**options, "device": source}
+        self.namespace.report.add_hazard(
+            HazardKind.NODE,
+            f"volume {self.namespace.find('volumes', key, volume.location)[0]}",
+            options.locate("device"),
+            f"{device} is not sent to the nodes: tasks start only on a node that has {source}",
+            f"remove driver_opts; or {_ON_NODES}",
+        )
+        return placed
 
     def _get_path(self, mount: Section) -> str:
         return posixpath.relpath(_to_posix(mount["source"]), _to_posix(self.directory))

@@ -96,7 +96,11 @@ def read_mount(value: Value) -> Section:
     kind = mount.get("type") or "volume"
     for key in _OPTION_SECTIONS:
         if key in mount and key != kind:
-            raise InvalidValue(f"a mount of the type {kind} cannot have {key} options")
+            text = f"a mount of the type {kind} cannot have {key} options"
+            if not value.report.acts_as_compose:
+                raise InvalidValue(text)
+            if mount.pop(key):  # Compose leaves them out too
+                value.report.warn(value.location, f"ignored: {text}")
     if kind not in ("volume", "tmpfs") and not mount.get("source"):
         raise InvalidValue(f"a mount of the type {kind} needs a source")
     if kind == "bind":
@@ -104,6 +108,8 @@ def read_mount(value: Value) -> Section:
         if value.report.acts_as_compose:
             mount.update(origin=_find_origin(value, written), is_short=not value.is_mapping)
     if value.report.acts_as_compose:
+        if kind == "bind" and not mount["target"].startswith("/"):  # `/data:ro` is a common slip
+            raise InvalidValue("the path in the container must be absolute")
         mount["target"] = _clean_target(mount["target"])
     return mount
 

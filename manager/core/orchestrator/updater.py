@@ -94,6 +94,7 @@ def update(draft: ServiceDraft) -> None:
     if status is None:
         _cancel_replacements_of_other_order(draft)
     _include_next_slots(draft)
+    _stop_tasks_before_completed(draft)
     _make_room(draft)
     slots = _classify_slots(draft)
     _stop_replaced_tasks(draft, slots)
@@ -296,6 +297,14 @@ def _stop_replaced_tasks(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> No
     for slot in slots.values():
         if any(task.status.State is TaskState.RUNNING for task in slot.clean):
             for task in slot.dirty:
+                draft.set_desired_state(task, TaskState.SHUTDOWN)
+
+
+def _stop_tasks_before_completed(draft: ServiceDraft) -> None:
+    """Stop old tasks whose replacements have completed before they were seen running."""
+    for *older, last in draft.slots().values():
+        if older and has_completed(last) and not _is_dirty(draft, last):
+            for task in filter(draft.is_runnable, older):
                 draft.set_desired_state(task, TaskState.SHUTDOWN)
 
 

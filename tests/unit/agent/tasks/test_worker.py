@@ -400,6 +400,27 @@ async def test_exit_while_daemon_was_down_is_reported() -> None:
     assert after.records.tasks["t"].status.Err == f"task: non-zero exit (137): {NODE_RESTARTED}"
 
 
+@pytest.mark.parametrize(
+    ("error", "state"), [("", TaskState.COMPLETE), ("stopped with the daemon", TaskState.FAILED)]
+)
+async def test_task_that_may_exit_fails_if_a_shutdown_stopped_it(
+    error: str, state: TaskState
+) -> None:
+    before = WorkerHarness()
+    async with before.running():
+        before.assign(replace(TASK, ServiceLabels={"skep.may-exit": "auto"}))
+        await before.reported(TaskState.RUNNING)
+        await until(lambda: before.records.tasks["t"].status.State is TaskState.RUNNING)
+    before.container.finish(0, error)
+    after = WorkerHarness(before.records)
+    after.executor.containers = before.executor.containers
+
+    async with after.running(session=False):
+        await until(lambda: after.records.tasks["t"].status.State > TaskState.RUNNING)
+
+    assert after.records.tasks["t"].status.State is state
+
+
 async def test_new_task_of_a_rollout_is_starting_until_it_listens(harness: WorkerHarness) -> None:
     ports = [PortConfig(TargetPort=80, Protocol="tcp"), PortConfig(TargetPort=53, Protocol="udp")]
     harness.assign(replace(TASK, ServiceLabels={PORT_TIMEOUT_LABEL: "30s"}, Ports=ports))

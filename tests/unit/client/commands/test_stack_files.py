@@ -10,6 +10,10 @@ from pathlib import Path
 import pytest
 import yaml
 
+from api.errors import SkepError
+from api.types.stacks import StackDefaults, StackSettings
+from client.commands.stack_files import fetch_settings
+from client.connection.api_client import ErrorResponse
 from client.main import main
 from tests.manual.pages import example, read_blocks
 
@@ -57,3 +61,26 @@ def test_json_stays_valid_in_an_ascii_locale(monkeypatch: pytest.MonkeyPatch) ->
 
     (service,) = json.loads(output.getvalue())["Services"]
     assert service["TaskTemplate"]["ContainerSpec"]["User"] == "ë😀"
+
+
+def test_config_shows_the_specs_of_a_new_stack_only_with_the_flag(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    Path("compose.yaml").write_text("services: {a: {image: a, volumes: [./.env:/.env]}}")
+
+    main(["stack", "config", "--format", "json"])
+    assert "Secrets" not in json.loads(capsys.readouterr().out)
+    main(["stack", "config", "--format", "json", "--defaults", "0.4.0"])
+    (secret,) = json.loads(capsys.readouterr().out)["Secrets"]
+    assert "Data" not in secret
+
+
+class _OlderManager:
+    def get(self, *_args: object) -> None:
+        raise ErrorResponse("page not found", 404)
+
+
+def test_older_manager_has_the_old_defaults_and_refuses_the_new() -> None:
+    assert fetch_settings(_OlderManager(), None, "shop") == StackSettings()
+    with pytest.raises(SkepError, match="on all managers"):
+        fetch_settings(_OlderManager(), StackDefaults.V0_4, "shop")

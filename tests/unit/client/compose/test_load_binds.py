@@ -9,6 +9,7 @@ import pytest
 from msgspec import UNSET
 
 from api.types.containers import BindOptions, Mount
+from client.compose.errors import ComposeError
 from client.compose.load import LoadedStack
 from tests.unit.client.compose.conftest import Folder, get_container, stack_file
 
@@ -221,3 +222,27 @@ def test_existing_stack_keeps_its_bind_mounts(folder: Folder) -> None:
         Mount(Type="bind", Source=f"{folder.path}/a.conf", Target="/a.conf"),
         Mount(Type="bind", Source=f"{folder.path}/data", Target="/data/"),
     ]
+
+
+def test_relative_device_of_a_volume_is_in_the_stacks_directory(folder: Folder) -> None:
+    volumes = "volumes: {vol: {driver_opts: {type: none, o: bind, device: ./data}}}"
+
+    loaded = folder.load_new(_bind("vol:/data") + volumes)
+
+    (mount,) = get_container(loaded).Mounts
+    assert mount.VolumeOptions.DriverConfig.Options["device"] == f"{folder.path}/data"
+    assert [hazard.Object for hazard in loaded.hazards] == ["volume shop_vol"]
+
+
+def test_options_of_another_type_are_left_out(folder: Folder) -> None:
+    loaded = folder.load_new(
+        _bind("/a:/a:nocopy", "{type: bind, source: /b, target: /b, volume: {}}")
+    )
+
+    assert [mount.VolumeOptions for mount in get_container(loaded).Mounts] == [UNSET, UNSET]
+    assert len(loaded.warnings) == 1
+
+
+def test_option_in_place_of_the_target_is_refused(folder: Folder) -> None:
+    with pytest.raises(ComposeError, match=r"compose\.yaml:4: .* must be absolute"):
+        folder.load_new(_bind("/data:ro"))

@@ -94,3 +94,9 @@ def test_host_network_keeps_loopback_nameservers() -> None:
 )
 def test_systemd_stub_as_only_nameserver_is_detected(text: str, is_stub: bool) -> None:
     assert is_stub == uses_only_systemd_stub(text)
+
+
+def test_host_name_comes_before_other_names_of_the_containers_address() -> None:
+    text = build_hosts_file("a1b2", "", ["10.0.1.5"], ["db:10.0.1.5"])
+
+    assert text.splitlines()[-2:] == ["10.0.1.5\ta1b2", "10.0.1.5\tdb"]

@@ -1,0 +1,101 @@
+"""The managers' part of Compose's behaviour: settings, tasks that end, and early names."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from api.compose_labels import EARLY_NAMES, MAY_EXIT
+from api.types.cluster_networks import PortConfig
+from api.types.projects import StackProject
+from api.types.services import ServiceSpec, UpdateConfig
+from api.types.stacks import DeployState, StackDefaults, StackSettings
+from api.types.tasks import RestartPolicy, TaskState
+from manager.core.dependencies import Condition, meets_condition
+from manager.stacks.core.history import get_settings
+from tests.unit.manager.core.orchestrator.world import replicas
+from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
+
+_PROJECT = StackProject(Dialect="compose", Directory="/srv/shop", Folders=("data",))
+
+
+def _setup(image: str, order: str = "stop-first") -> ServiceSpec:
+    policy, labels = RestartPolicy(Condition="on-failure"), {MAY_EXIT: "auto"}
+    spec = service("setup", image, replicas(1), labels=labels, restart=policy)
+    return replace(spec, UpdateConfig=UpdateConfig(Parallelism=1, Order=order))
+
+
+def _end_with_0(shop: Shop, *images: str) -> None:
+    for agent in shop.agents.values():
+        agent.planned_exits |= dict.fromkeys(images, (0, TaskState.COMPLETE))
+
+
+def _list_states(shop: Shop, name: str) -> list[TaskState]:
+    tasks = shop.view.tasks.by(service=shop.get(name).id)
+    return [task.status.State for task in sorted(tasks, key=lambda task: task.meta.created_ns)]
+
+
+def test_project_outlives_failures_rollbacks_and_other_clients(shop: Shop) -> None:
+    assert get_settings(shop.view, "shop") == StackSettings(Defaults=StackDefaults.V0_4, IsNew=True)
+
+    shop.deploy(stack(service("web")), Project=_PROJECT)
+    shop.deploy(stack(service("web", "v2")))
+    shop.deploy(stack(service("web", BROKEN)))
+    shop.roll_back(1)
+
+    expected = StackSettings(Defaults=StackDefaults.V0_4, Project=_PROJECT)
+    assert get_settings(shop.view, "shop") == expected
+
+
+def test_command_that_ends_runs_once_in_each_release(shop: Shop) -> None:
+    _end_with_0(shop, "v1", "v2")
+
+    results = [shop.deploy(stack(_setup(image))) for image in ("v1", "v2")]
+
+    assert results == [DeployState.DEPLOYED] * 2
+    assert _list_states(shop, "setup") == [TaskState.COMPLETE] * 2
+    assert meets_condition(shop.view, shop.get("setup"), Condition.HEALTHY)
+
+
+def test_command_that_ends_replaces_a_running_task(shop: Shop) -> None:
+    _end_with_0(shop, "v2")
+    shop.deploy(stack(_setup("v1", "start-first")))
+
+    assert shop.deploy(stack(_setup("v2", "start-first"))) is DeployState.DEPLOYED
+    shop.wait(5)
+    assert _list_states(shop, "setup") == [TaskState.SHUTDOWN, TaskState.COMPLETE]
+
+
+def test_command_that_fails_still_fails_the_deploy(shop: Shop) -> None:
+    assert shop.deploy(stack(service("web"))) is DeployState.DEPLOYED
+    assert shop.deploy(stack(service("web"), _setup(BROKEN))) is DeployState.ROLLED_BACK
+
+
+def _list_targets(shop: Shop, network_name: str) -> set[str]:
+    network_id, service_id = shop.view.networks.find(name=network_name).id, shop.get("db").id
+    views = [agent.overlays for agent in shop.agents.values()]
+    return {target for view in views for target in view.targets(network_id, service_id)}
+
+
+def _set_state(shop: Shop, task_id: str, state: TaskState) -> None:
+    agent = shop.agents[shop.view.tasks.require(task_id).node_id]
+    agent._enter(task_id, state)
+    shop.wait(1)
+
+
+@pytest.mark.parametrize("switch", ["auto", "off"])
+def test_starting_tasks_stand_in_until_one_is_healthy(
+    shop: Shop, switch: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("tests.stateful.agent._START_S", 100)
+    port, labels = PortConfig(Protocol="tcp", TargetPort=80), {EARLY_NAMES: switch}
+    shop.start(stack(service("db", labels=labels, networks=("net",), port=port)))
+    shop.wait(5)
+    first, second = (task.id for task in shop.view.tasks.by(service=shop.get("db").id))
+
+    assert _list_targets(shop, "shop_net") == ({first, second} if switch == "auto" else set())
+    assert _list_targets(shop, "ingress") == set()
+    _set_state(shop, first, TaskState.RUNNING)
+    assert _list_targets(shop, "shop_net") == {first}
+    _set_state(shop, first, TaskState.FAILED)
+    assert _list_targets(shop, "shop_net") == ({second} if switch == "auto" else set())
