@@ -209,13 +209,15 @@ class BindPlacer:
             return []
         names = [*tree.files, *tree.folders]
         empty = [f for f in tree.folders if not any(_contains(f, name) for name in names)]
+        # A write must fail, not vanish with the task. But entrypoints generate files in `conf.d`.
+        is_read_only = mount.get("read_only", not target.endswith(".d"))
         return [
             Section(
                 mount.location,
                 type="tmpfs",
                 target=_join(target, name),
-                read_only=mount.get("read_only", False),
-                tmpfs={"mode": 0o755 if mount.get("read_only") else 0},
+                read_only=is_read_only,
+                tmpfs={"mode": 0o755 if is_read_only else 0},
             )
             for name in ("", *empty)
             if not is_covered(name)

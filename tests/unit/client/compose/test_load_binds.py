@@ -134,12 +134,21 @@ def test_folder_hides_the_images_files_and_yields_to_inner_mounts(folder: Folder
 
 
 @pytest.mark.parametrize(
-    "mount", ["./db:/docker-entrypoint-initdb.d", "./db:/etc/nginx/conf.d", "./db:/srv:ro"]
+    ("target", "is_read_only"),
+    [
+        ("/docker-entrypoint-initdb.d", False),
+        ("/etc/nginx/conf.d", False),
+        ("/app/config", True),
+        ("/srv:ro", True),
+    ],
 )
-def test_folder_of_settings_travels(folder: Folder, mount: str) -> None:
+def test_folder_of_settings_travels(folder: Folder, target: str, *, is_read_only: bool) -> None:
     folder.write("db/1.sql", "a")
 
-    assert [*_list_files(folder.load_new(_bind(mount))).values()] == [("config", b"a")]
+    loaded = folder.load_new(_bind(f"./db:{target}"))
+
+    assert [*_list_files(loaded).values()] == [("config", b"a")]
+    assert [bool(mount.ReadOnly) for mount in get_container(loaded).Mounts] == [is_read_only]
 
 
 @pytest.mark.parametrize(
