@@ -166,6 +166,7 @@ export interface DrainStatus {
   Tasks?: Array<DrainTask>;
   PendingTasks?: Array<DrainTask>;
   ForcedTasks?: Array<string>;
+  WaitingServices?: Array<string>;
 }
 
 export interface DrainTask {
@@ -249,6 +250,13 @@ export interface Grant {
   Role: string;
   Scope: string;
   Entitlements?: Array<"host-paths" | "privileged" | "security-options" | "host-namespaces" | "devices" | "no-limits" | "host-networking" | "daemon-requests" | "all-images">;
+}
+
+export interface Hazard {
+  Kind: string;
+  Object: string;
+  Message: string;
+  Remedy: string;
 }
 
 export interface HealthConfig {
@@ -419,6 +427,7 @@ export interface Overview {
   Counts: Record<string, number>;
   Problems: Array<Finding>;
   Changes: Array<Finding>;
+  Hazards: Array<Hazard>;
 }
 
 export interface Placement {
@@ -768,6 +777,7 @@ export interface StackHistoryEntry {
   Message: string;
   Commit: string;
   Images: Record<string, string>;
+  Phase: "images" | "dependencies" | "jobs" | "services" | null;
 }
 
 export interface StackLogLine {
