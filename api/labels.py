@@ -155,6 +155,7 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.vault.role": Label((LabelScope.SECRET, LabelScope.SWARM)),
     "skep.vault.sync-role": Label((LabelScope.SWARM,)),
     "skep.vault.template": Label((LabelScope.SECRET,)),
+    "skep.volume": Label((LabelScope.VOLUME,)),
     "skep.version-of": Label((LabelScope.SECRET,), is_internal=True),
 }
 

@@ -25,11 +25,12 @@ ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     AssignedSecret: {"LeaseLabels": 2},
     AssignedTask: {"ReloadNumber": 2, "Owner": 1, "Confinement": 1},
     ClusterNetwork: {"Owner": 1},
-    TaskStatus: {"Reload": 2},
+    TaskStatus: {"Reload": 2, "UnnamedVolumes": 1},
 }
 """The fields added after version 1, by Struct, with the oldest version that may receive them.
 
 That is 1 for the fields of access control: older nodes enforce no policy, and ignore them.
+A node reports `UnnamedVolumes` only if a manager has asked for them.
 """
 
 _PLUGIN_TYPE: Final = "Skep"

@@ -131,10 +131,11 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("node drain", "client.commands.node:DRAIN", "move the tasks of nodes away, and wait"),
         Entry("node activate", "client.commands.node:ACTIVATE", "let nodes get tasks again"),
 
-        Entry("claim", "", "manage the nodes and volumes of stateful services"),
-        Entry("claim ls", "client.commands.claim:LS", "list the slots with their nodes and volumes"),
-        Entry("claim move", "client.commands.claim:MOVE", "bind a slot to another node"),
-        Entry("claim release", "client.commands.claim:RELEASE", "let a slot start without its data"),
+        Entry("claim", "", "manage the home nodes of volumes and stateful services"),
+        Entry("claim ls", "client.commands.claim:LS", "list the volumes and slots with their nodes"),
+        Entry("claim adopt", "client.commands.claim:ADOPT", "keep a service with the volume that has its data"),
+        Entry("claim move", "client.commands.claim:MOVE", "bind a volume or slot to another node"),
+        Entry("claim release", "client.commands.claim:RELEASE", "let tasks start without their data"),
 
         Entry("identity", "", "manage the keys that sign the tokens for Vault and cloud providers"),
         Entry("identity keys", "client.commands.identity:KEYS", "list the public keys, or print them as PEM or JWKS"),

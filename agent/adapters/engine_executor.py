@@ -98,6 +98,16 @@ class EngineExecutor:
             credentials = parse_credentials(auth)
             await self._env.trust.check(images, reference, image, credentials)
 
+    def list_image_volumes(self, reference: str, owner: str, confinement: Confinement) -> list[str]:
+        """Return the paths of the volumes that an image declares."""
+        admission = self._get_admission(owner, confinement)
+        images = self._env.images if admission is UNRESTRICTED else admission.select_images(owner)
+        return [*(images.store.resolve(reference).config.Volumes or ())]
+
+    async def has_path(self, path: str) -> bool:
+        """Return whether the source of a bind mount exists on the node."""
+        return not await self._env.files.find_missing_paths([path])
+
     async def has_volume(self, name: str) -> bool:
         """Return whether the node, or one of its plugins, has this volume."""
         return await has_volume(self._env.volumes, name)
@@ -173,7 +183,8 @@ class EngineExecutor:
     def inspect(self, container_id: str) -> RunningContainer:
         """Return the container's pid and published ports."""
         record = self._get_record(container_id)
-        return RunningContainer(record.state.pid, tuple(_list_published_ports(record)))
+        volumes = tuple(mount.volume for mount in record.mounts if mount.volume)
+        return RunningContainer(record.state.pid, tuple(_list_published_ports(record)), volumes)
 
     async def wait_healthy(self, container_id: str) -> bool:
         """Return True once the container is healthy or has exited, False if it is unhealthy."""

@@ -21,10 +21,11 @@ class ExitStatus(Struct, frozen=True):
 
 
 class RunningContainer(Struct, frozen=True):
-    """A container's pid, and the ports that it publishes on the host."""
+    """A container's pid, the ports that it publishes on the host, and its volumes."""
 
     pid: int
     ports: tuple[PortConfig, ...] = ()
+    volumes: tuple[str, ...] = ()
 
 
 class Executor(Protocol):
@@ -38,6 +39,14 @@ class Executor(Protocol):
         confinement: Confinement = Confinement.NONE,
     ) -> None:
         """Pull the image if the stack `owner` lacks it; `auth` has the form of X-Registry-Auth."""
+        ...
+
+    def list_image_volumes(self, reference: str, owner: str, confinement: Confinement) -> list[str]:
+        """Return the paths of the volumes that an image of `ensure_image` declares."""
+        ...
+
+    async def has_path(self, path: str) -> bool:
+        """Return whether the source of a bind mount exists on the node."""
         ...
 
     async def has_volume(self, name: str) -> bool:

@@ -1,48 +1,78 @@
-"""Guard the volumes of stateful tasks: a missing volume is an error, never created again."""
+"""Guard the volumes that have a claim: a missing volume is an error, never created again."""
 
 from __future__ import annotations
+
+from msgspec.structs import replace
 
 from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import Executor
 from api.errors import NotFound
 from api.types.assignments import AssignedTask
-from api.types.claims import CLAIM_LABEL, CLAIMED_VOLUMES_LABEL, list_claimable_volumes
+from api.types.claims import (
+    CLAIM_LABEL,
+    CLAIMED_VOLUMES_LABEL,
+    CLAIMS_LABEL,
+    KEEPS_UNNAMED_LABEL,
+    list_claimable_volumes,
+    parse_claim_names,
+)
+from api.unnamed_volumes import build_image_mounts
 
 
 class ClaimedVolumeMissing(NotFound):
-    """The volume that holds a slot's data is not on this node."""
+    """The volume or folder that holds a slot's data is not on this node."""
 
-    def __init__(self, volume: str, claim: str) -> None:
+    def __init__(self, source: str, claim: str) -> None:
+        kind = "folder" if source.startswith("/") else "volume"
         super().__init__(
-            f"the volume {volume} is missing on this node: restore it, or use "
-            f"`skep claim release {claim}` to start with an empty volume"
+            f"the {kind} {source} is missing on this node: restore it, or use "
+            f"`skep claim release {claim}` to start with an empty {kind}"
         )
+
+
+def with_image_volumes(
+    executor: Executor, task: AssignedTask, container: TaskContainer
+) -> TaskContainer:
+    """Give the volumes of a task's image the names of its slot, if the slot keeps them."""
+    request, host_config = container.request, container.request.HostConfig
+    if KEEPS_UNNAMED_LABEL not in task.ServiceLabels or not host_config:
+        return container
+    paths = executor.list_image_volumes(request.Image, container.owner, container.confinement)
+    mounts = host_config.Mounts or []
+    if not (added := build_image_mounts(task.ServiceName, task.Slot, paths, mounts)):
+        return container
+    host_config = replace(host_config, Mounts=[*mounts, *added])
+    return replace(container, request=replace(request, HostConfig=host_config))
 
 
 async def check_claimed_volumes(
     executor: Executor, task: AssignedTask, container: TaskContainer
 ) -> None:
-    """Check that the volumes that the task's slot has used exist. Errors: ClaimedVolumeMissing."""
-    for volume in _list_volumes(task, container):
-        is_claimed = volume in task.ServiceLabels[CLAIMED_VOLUMES_LABEL].split(",")
-        if is_claimed and not await executor.has_volume(volume):
-            raise ClaimedVolumeMissing(volume, _get_claim_name(task))
+    """Check that the data that the task's slot has used exists. Errors: ClaimedVolumeMissing."""
+    claimed = task.ServiceLabels.get(CLAIMED_VOLUMES_LABEL, "").split(",")
+    for source, claim in _find_claim_names(task, container).items():
+        exists = executor.has_path if source.startswith("/") else executor.has_volume
+        if source in claimed and not await exists(source):
+            raise ClaimedVolumeMissing(source, claim)
 
 
 async def label_claimed_volumes(
     executor: Executor, task: AssignedTask, container: TaskContainer
 ) -> None:
-    """Label the volumes of a stateful task's container, so that a prune keeps them."""
-    for volume in _list_volumes(task, container):
-        await executor.label_volume(volume, {CLAIM_LABEL: _get_claim_name(task)})
+    """Label the claimed volumes of a task's container, so that a prune keeps them."""
+    for source, claim in _find_claim_names(task, container).items():
+        if not source.startswith("/"):
+            await executor.label_volume(source, {CLAIM_LABEL: claim})
 
 
-def _list_volumes(task: AssignedTask, container: TaskContainer) -> list[str]:
-    host_config = container.request.HostConfig
-    if CLAIMED_VOLUMES_LABEL not in task.ServiceLabels or not host_config:
-        return []
-    return list_claimable_volumes(host_config.Mounts or ())
-
-
-def _get_claim_name(task: AssignedTask) -> str:
-    return f"{task.ServiceName}.{task.Slot}"
+def _find_claim_names(task: AssignedTask, container: TaskContainer) -> dict[str, str]:
+    """Return the name of the claim for each source of the container's mounts that has one."""
+    labels, host_config = task.ServiceLabels, container.request.HostConfig
+    mounts = (host_config and host_config.Mounts) or []
+    sources = [mount.Source for mount in mounts if mount.Source]
+    if CLAIMS_LABEL in labels:
+        names = parse_claim_names(labels[CLAIMS_LABEL])
+    else:
+        volumes = list_claimable_volumes(mounts) if CLAIMED_VOLUMES_LABEL in labels else []
+        names = dict.fromkeys(volumes, f"{task.ServiceName}.{task.Slot}")
+    return {source: names[source] for source in sources if source in names}

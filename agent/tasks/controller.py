@@ -19,7 +19,11 @@ from agent.ports.executor import Executor, ExitStatus, RunningContainer
 from agent.ports.task_files import TaskFiles
 from agent.ports.task_sockets import TaskSockets
 from agent.secrets.credentials import TaskCredentials
-from agent.tasks.claimed_volumes import check_claimed_volumes, label_claimed_volumes
+from agent.tasks.claimed_volumes import (
+    check_claimed_volumes,
+    label_claimed_volumes,
+    with_image_volumes,
+)
 from agent.tasks.cluster_volumes import LazyNodeVolumes
 from api.change_mode import is_reloadable
 from api.compose_labels import MAY_EXIT, is_on
@@ -27,7 +31,9 @@ from api.errors import NotFound, SkepError
 from api.secret_variables import find_sources
 from api.socket_labels import ROLE, parse_socket
 from api.types.assignments import AssignedTask
+from api.types.claims import CLAIM_LABEL, KEEPS_UNNAMED_LABEL
 from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
+from api.unnamed_volumes import is_unnamed_volume
 from process.durations import parse_duration_ns
 from process.tasks import race
 
@@ -103,11 +109,21 @@ class TaskController:
         if self.container_id is None:
             await self._create(container)
         await label_claimed_volumes(self._env.executor, self._task, container)
+        for volume in self.list_unnamed_volumes():
+            await self._env.executor.label_volume(volume, {CLAIM_LABEL: volume})
+
+    def list_unnamed_volumes(self) -> list[str]:
+        """Return the container's volumes that carry over to the next task of its slot."""
+        task = self._task
+        container = self.inspect() if KEEPS_UNNAMED_LABEL in task.ServiceLabels else None
+        volumes = () if container is None else container.volumes
+        return [name for name in volumes if is_unnamed_volume(task.ServiceName, task.Slot, name)]
 
     async def _create(self, container: TaskContainer) -> None:
         await self._env.executor.ensure_image(
             container.request.Image, self._task.RegistryAuth, container.owner, container.confinement
         )
+        container = with_image_volumes(self._env.executor, self._task, container)
         await check_claimed_volumes(self._env.executor, self._task, container)
         if self._volumes is not None:
             container = await self._volumes.acquire(self._task, container)

@@ -214,6 +214,7 @@ class TaskRunner:
             Timestamp=self._now(),
             ContainerStatus=self._build_container_status(exit_code),
             PortStatus=self._build_port_status(status.State),
+            UnnamedVolumes=self._controller.list_unnamed_volumes() or self.status.UnnamedVolumes,
         )
         await self._on_status(self.task, self.status)
 

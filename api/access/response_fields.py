@@ -385,7 +385,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "TaskSpec": classify("Runtime"),
         "ContainerStatus": classify("ContainerID"),
         "ReloadStatus": classify(Err=MESSAGE),
-        "TaskStatus": classify("Timestamp", Message=MESSAGE, Err=MESSAGE),
+        "TaskStatus": classify("Timestamp UnnamedVolumes", Message=MESSAGE, Err=MESSAGE),
         "VolumeAttachment": classify("ID Source Target"),
         "Task": classify("Name ServiceID NodeID", Labels=CREDENTIALS),
     },

@@ -120,6 +120,7 @@ SKEP_OPERATIONS: Final = (
     Operation("TrustVerdict", "GET /cluster/trust/verdict", "inspect", "registry", LEADER, reach=SHARED),
 
     Operation("ClaimList", "GET /cluster/claims", "list", "claim", MANAGER, reach=FILTERED),
+    Operation("ClaimAdopt", "POST /cluster/claims/adopt", "update", "claim", LEADER, reach=FILTERED),
     Operation("ClaimMove", "POST /cluster/claims/{name}/move", "update", "claim", LEADER, reach=TARGET),
     Operation("ClaimRelease", "DELETE /cluster/claims/{name}", "delete", "claim", LEADER, reach=TARGET),
 

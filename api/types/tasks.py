@@ -206,6 +206,8 @@ class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False
     ContainerStatus: ContainerStatus | None = None
     PortStatus: PortStatus = field(default_factory=PortStatus)
     Reload: ReloadStatus | None = None
+    UnnamedVolumes: list[str] | None = None
+    """The names of the container's unnamed volumes, if its slot keeps them."""
 
 
 class VolumeAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -1,4 +1,4 @@
-"""`skep claim`: list, move and release the claims of stateful services."""
+"""`skep claim`: list, adopt, move and release the claims that keep tasks with their data."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from client.output.formats import add_format_flags, print_listing
 from client.output.terminal import print_lines
 
 _HEADINGS = ("NAME", "NODE", "VOLUMES", "STATE")
-_CLAIM_HELP = "the slot, as SERVICE.SLOT"
+_CLAIM_HELP = "a name from `skep claim ls`, or SERVICE.SLOT for all data of a slot"
 
 
 def _add_list_arguments(parser: argparse.ArgumentParser) -> None:
@@ -30,15 +30,34 @@ def _format_row(claim: ClaimStatus) -> tuple[str, ...]:
     return claim.Name, claim.Hostname, ",".join(claim.Volumes) or "-", state
 
 
+def _add_adopt_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("service", metavar="SERVICE", help="a service, or the name of one volume")
+    parser.add_argument(
+        "node",
+        metavar="NODE",
+        nargs="?",
+        default="",
+        help="the node that has the data (default: the only node that has the volume)",
+    )
+
+
+def _adopt(args: argparse.Namespace) -> int:
+    query = {"name": args.service, "node": args.node}
+    claims = connect(args).post("/cluster/claims/adopt", list[ClaimStatus], query=query)
+    print_lines([f"{claim.Name} stays on {claim.Hostname}" for claim in claims])
+    return ExitCode.OK
+
+
 def _add_move_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("claim", metavar="CLAIM", help=_CLAIM_HELP)
-    parser.add_argument("node", metavar="NODE", help="the node that now has the slot's volumes")
+    parser.add_argument("claims", metavar="CLAIM", nargs="+", help=_CLAIM_HELP)
+    parser.add_argument("node", metavar="NODE", help="the node that now has the volumes")
 
 
 def _move(args: argparse.Namespace) -> int:
-    path = api_path("cluster", "claims", args.claim, "move")
-    connect(args).call("POST", path, query={"node": args.node})
-    print_lines([args.claim])
+    api = connect(args)
+    for name in args.claims:
+        api.call("POST", api_path("cluster", "claims", name, "move"), query={"node": args.node})
+        print_lines([name])
     return ExitCode.OK
 
 
@@ -55,21 +74,28 @@ def _release(args: argparse.Namespace) -> int:
 
 
 LS = Command(
-    description="List the slots of stateful services, with their nodes and volumes, and what they "
-    "wait for.",
+    description="List the volumes and the stateful slots that have a home node, and what their "
+    "tasks wait for.",
     examples=("skep claim ls", "skep claim ls --format '{{.Name}} {{.Hostname}}'"),
     add_arguments=_add_list_arguments,
     run=_list,
 )
+ADOPT = Command(
+    description="Make the node that has a service's volumes their home. All services that mount "
+    "them then run there; tasks on other nodes are replaced.",
+    examples=("skep claim adopt shop_db", "skep claim adopt shop_db node2"),
+    add_arguments=_add_adopt_arguments,
+    run=_adopt,
+)
 MOVE = Command(
-    description="Bind a slot to another node. No data is copied: the slot starts only once its "
-    "volumes exist on that node.",
+    description="Bind volumes or slots to another node. No data is copied: their tasks start only "
+    "once the volumes exist on that node.",
     examples=("skep claim move db.1 node3",),
     add_arguments=_add_move_arguments,
     run=_move,
 )
 RELEASE = Command(
-    description="Let a slot start on any node, with empty volumes. No volume is deleted.",
+    description="Let a claim's tasks start on any node, with empty volumes. No volume is deleted.",
     examples=("skep claim release db.2",),
     add_arguments=_add_release_arguments,
     run=_release,

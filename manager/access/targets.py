@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from api.access.request import AccessRequest, OwnedObject
 from api.access.unrestricted import UNRESTRICTED
 from manager.access.core.view import list_shared_names
-from manager.claims.operations import resolve_claim
+from manager.claims.operations import resolve_claims
 from manager.cluster.refs import resolve
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.tasks.refs import resolve_task
@@ -54,7 +54,7 @@ def find_owner(view: View, request: AccessRequest) -> OwnedObject:  # noqa: C901
             node = resolve(NODES, view.nodes, ref)
             owned = OwnedObject("", node.id, node.display_name)
         case "/cluster/claims":
-            claim = resolve_claim(view, ref)
+            claim = resolve_claims(view, ref)[0]
             owned = OwnedObject(get_owner(claim), name=claim.name)
         case _:
             owned = OwnedObject("")

@@ -1,13 +1,23 @@
-"""Stateful services (`skep.stateful`): a claim binds each slot to its node and its volumes.
+"""Homes of data: a claim binds a volume, a folder, or a stateful slot with its volumes, to a node.
 
-    core/labels.py     reads the label; core/admission.py checks the spec
-    core/binding.py    creates and completes claims, in the transactions that change their tasks
-    core/placement.py  pins a pending task to its claim's node, and explains a wait
-    operations.py      lists, moves and releases claims
+    core/mounts.py       lists the mounts that hold data; core/labels.py reads `skep.stateful`
+    core/homes.py        finds a slot's claims, and its sharers; `has_home` says if data is safe
+    core/choice.py       chooses the first home of shared data
+    core/binding.py      creates and completes claims, in the transactions that change their tasks
+    core/placement.py    pins a pending task to its home, and explains a wait
+    core/task_mounts.py  names a task's unnamed volumes for its node
+    core/overlap.py      decides whether an update may run two tasks on one volume
+    core/admission.py    checks the labels; core/hazards.py foresees data left behind
+    core/adoption.py     finds data that exists, for adopt.py and for manager/stacks/homes.py
+    operations.py        lists, moves and releases claims
+
+A service makes claims if it is stateful, or if its stack has the defaults of 0.4.0. Every service
+follows the claim of a volume, so nothing about a home is written into a spec.
 
 Invariants:
-- A claim is written in the transaction that first assigns its slot to a node, so no task can write
-  data on a node that the store does not know of.
+- A claim is written in the transaction that first assigns a task with its data to a node, so no
+  task can write data on a node that the store does not know of. The volumes of an image are claimed
+  when the node reports the container.
 - A claim outlives its tasks, its service and its node. Only a user releases a claim with volumes.
 - The node refuses a task whose claimed volume is missing (agent/tasks/claimed_volumes.py).
 """

@@ -2,22 +2,34 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
 from api.errors import Conflict, NotFound
 from api.types.claims import ClaimState, ClaimStatus
 from api.types.tasks import TaskState
-from manager.claims.core.binding import has_container
+from manager.claims.core.binding import has_container, store_claim
+from manager.claims.core.homes import (
+    State,
+    get_service_user,
+    list_claim_services,
+    list_followed_claims,
+    list_task_claims,
+)
 from manager.claims.core.labels import is_stateful
+from manager.claims.core.placement import get_hostname
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.dispatcher.network_members import is_member
-from manager.core.objects.claim import Claim, claim_id
+from manager.core.objects.claim import Claim, claim_id, source_claim_id
+from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import SetDesiredState
 from manager.core.orchestrator.apply_actions import apply_action
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.view import is_up
+from manager.core.store.additions import FIELDS
 from manager.core.store.query import View
 from manager.core.store.tables import NODES, slot_key
 from manager.core.store.transaction import Transaction
@@ -26,10 +38,12 @@ _MAX_SLOT_DIGITS = 9
 
 
 class NoSuchClaim(NotFound):
-    """No slot with this name has a claim."""
+    """No slot, volume or folder with this name has a claim."""
 
     def __init__(self, name: str) -> None:
-        super().__init__(f"claim {name} not found: a claim is named SERVICE.SLOT, such as db.1")
+        super().__init__(
+            f"claim {name} not found: a claim is named SERVICE.SLOT, such as db.1, or as its volume"
+        )
 
 
 class ClaimInUse(Conflict):
@@ -45,55 +59,132 @@ class ClaimInUse(Conflict):
 def list_claims(env: ClusterEnv) -> list[ClaimStatus]:
     """Return all claims, sorted by service and slot."""
     view = env.store.view()
-    claims = sorted(view.claims, key=lambda claim: (claim.service_name, claim.slot))
+    claims = [claim for claim in view.claims if claim.node_id]
+    claims.sort(key=lambda claim: (claim.service_name, claim.slot, claim.source))
     return [render_claim(view, claim) for claim in claims]
 
 
 async def move_claim(env: ClusterEnv, name: str, node_ref: str) -> None:
-    """Bind a slot to another node. Its task starts there only if that node has its volumes.
+    """Bind a slot or a volume to another node. Tasks start there only if it has their volumes.
 
     Errors:  NoSuchClaim, ClaimInUse, NoSuchNode, AmbiguousRef.
     """
 
     def change(tx: Transaction) -> None:
-        claim, node = _vacate_slot(tx, name), resolve(NODES, tx.nodes, node_ref)
-        tx.claims.update(replace(claim, node_id=node.id, hostname=node.description.Hostname))
+        claims = _resolve_or_claim(tx, name)
+        move_claims(tx, claims, resolve(NODES, tx.nodes, node_ref))
 
     await env.store.update(change)
 
 
+def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> None:
+    """Move claims, with the others that hold the same volumes. Errors: ClaimInUse."""
+    moved = {claim.id: claim for claim in claims}
+    for claim in (queue := [*moved.values()]):
+        for other in (c for source in claim.sources for c in tx.claims.by(source=source)):
+            # The slots of one stateful service can be moved one by one.
+            is_sibling = not (claim.source or other.source) and (
+                other.service_name == claim.service_name
+            )
+            if other.node_id == claim.node_id and other.id not in moved and not is_sibling:
+                queue.append(moved.setdefault(other.id, other))
+    for claim in moved.values():
+        _vacate(tx, claim)
+    for claim in moved.values():
+        tx.claims.update(replace(claim, node_id=node.id, hostname=node.description.Hostname))
+
+
 async def release_claim(env: ClusterEnv, name: str) -> None:
-    """Let a slot start on any node, with new volumes. The old volumes are not deleted.
+    """Let the tasks of a claim start on any node, with new volumes. No volume is deleted.
 
     Errors:  NoSuchClaim, ClaimInUse.
     """
-    await env.store.update(lambda tx: tx.claims.remove(_vacate_slot(tx, name).id))
+
+    def change(tx: Transaction) -> None:
+        claims = _resolve_or_claim(tx, name)
+        for claim in claims:
+            _vacate(tx, claim)
+        for claim in claims:
+            tx.claims.remove(claim.id)
+        for claim in claims:
+            _record_release(tx, claim)
+
+    await env.store.update(change)
 
 
-def resolve_claim(state: View | Transaction, name: str) -> Claim:
-    """Return the claim with the name `SERVICE.SLOT`. Errors: NoSuchClaim."""
-    service_name, _, slot = name.rpartition(".")
-    is_slot = slot.isdecimal() and len(slot) <= _MAX_SLOT_DIGITS
-    claim = state.claims.get(claim_id(service_name, int(slot))) if is_slot else None
-    if claim is None:
+def resolve_claims(state: State, name: str) -> list[Claim]:
+    """Return the claim with a name; for `SERVICE.SLOT`, those of all data that the slot mounts.
+
+    Errors:  NoSuchClaim; Conflict if the volumes of several scopes have the name.
+    """
+    claims = _list_slot_claims(state, name)
+    if claims:
+        return claims
+    claims = [claim for claim in state.claims.by(source_name=name) if claim.node_id]
+    if len(claims) > 1:
+        raise Conflict(f"several claims are named {name}: name a slot instead, as SERVICE.SLOT")
+    if not claims:
         raise NoSuchClaim(name)
-    return claim
+    return claims
 
 
 def render_claim(view: View, claim: Claim) -> ClaimStatus:
-    """Return a claim with the state of its slot."""
-    node = view.nodes.get(claim.node_id)
-    state, reason = _describe_slot(view, claim)
+    """Return a claim with the state of its tasks."""
+    state, reason = _describe_source(view, claim) if claim.source else _describe_slot(view, claim)
     return ClaimStatus(
         Name=claim.name,
         Service=claim.service_name,
         Slot=claim.slot,
         NodeID=claim.node_id,
-        Hostname=claim.hostname if node is None else node.description.Hostname,
+        Hostname=get_hostname(view, claim),
         Volumes=claim.volumes,
         State=state,
         Reason=reason,
     )
+
+
+def _list_slot_claims(state: State, name: str) -> list[Claim]:
+    service_name, _, digits = name.rpartition(".")
+    if not service_name or not digits.isdecimal() or len(digits) > _MAX_SLOT_DIGITS:
+        return []
+    slot, service = int(digits), state.services.find(name=service_name)
+    user = service and get_service_user(state, service)
+    if user is None:
+        claims = state.claims.by(unnamed=f"{service_name}.{slot}")
+    else:
+        claims = list_followed_claims(state, user.in_slot(slot))
+    own = state.claims.get(claim_id(service_name, slot))
+    return [*filter(None, [own]), *(claim for claim in claims if claim.source)]
+
+
+def _resolve_or_claim(tx: Transaction, name: str) -> list[Claim]:
+    """Return `resolve_claims`, or else a new claim for a volume that a deploy would adopt."""
+    try:
+        return resolve_claims(tx, name)
+    except NoSuchClaim:
+        copies = tx.node_volumes.by(volume=name)
+        if not copies or tx.claims.count(source=name):
+            raise
+    owner, node = copies[0].owner, tx.nodes.require(copies[0].node_id)
+    claim = Claim(
+        id=source_claim_id(owner, name),
+        node_id=node.id,
+        hostname=node.description.Hostname,
+        owner=owner,
+        source=name,
+        volumes=[name],
+    )
+    return [store_claim(tx, claim)]
+
+
+def _record_release(tx: Transaction, claim: Claim) -> None:
+    """Keep the next deploy from adopting the volumes that a user has just given up."""
+    if tx.schema < FIELDS[Claim]["source"]:
+        return
+    for volume in claim.volumes:
+        if not volume.startswith("/") and not tx.claims.count(source=volume):
+            record_id = source_claim_id(claim.realm, volume)
+            store_claim(tx, Claim(id=record_id, owner=claim.owner, source=volume))
 
 
 def _describe_slot(view: View, claim: Claim) -> tuple[ClaimState, str]:
@@ -104,7 +195,24 @@ def _describe_slot(view: View, claim: Claim) -> tuple[ClaimState, str]:
         return ClaimState.UNUSED, "the service is no longer stateful"
     if claim.slot > get_replicas(service.spec):
         return ClaimState.UNUSED, "the service was scaled down"
-    tasks = sorted(_list_tasks(view, claim), key=lambda task: -task.meta.created_ns)
+    return _describe_tasks(view, _list_tasks(view, claim))
+
+
+def _describe_source(view: View, claim: Claim) -> tuple[ClaimState, str]:
+    tasks = _list_tasks(view, claim)
+    live = [
+        task
+        for task in tasks
+        if task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
+    ]
+    if not live:
+        return ClaimState.UNUSED, "no task mounts it"
+    running = [task for task in live if task.status.State is TaskState.RUNNING]
+    return _describe_tasks(view, running or tasks)
+
+
+def _describe_tasks(view: View, tasks: list[Task]) -> tuple[ClaimState, str]:
+    tasks = sorted(tasks, key=lambda task: -task.meta.created_ns)
     if tasks and tasks[0].status.State is TaskState.RUNNING:
         if is_up(view.nodes.get(tasks[0].node_id)):
             return ClaimState.RUNNING, ""
@@ -114,19 +222,35 @@ def _describe_slot(view: View, claim: Claim) -> tuple[ClaimState, str]:
     return ClaimState.WAITING, next(errors, "its task is not running yet")
 
 
-def _vacate_slot(tx: Transaction, name: str) -> Claim:
-    """Shut down the tasks that a claim has placed, and return the claim.
+def _vacate(tx: Transaction, claim: Claim) -> None:
+    """Shut down the tasks that a claim has placed. Errors: ClaimInUse.
 
     Otherwise a task on a down node would continue there later, without its claim.
     """
-    claim = resolve_claim(tx, name)
-    for task in filter(is_member, _list_tasks(tx, claim)):
+    one_offs = (
+        task
+        for service in list_claim_services(tx, claim)
+        for task in tx.tasks.by(one_off=service.id)
+        if _follows(tx, task, claim)
+    )
+    for task in filter(is_member, [*_list_tasks(tx, claim), *one_offs]):
         if has_container(task) and is_up(tx.nodes.get(task.node_id)):
             raise ClaimInUse(claim)
         apply_action(tx, SetDesiredState(task.id, TaskState.SHUTDOWN))
-    return claim
 
 
-def _list_tasks(state: View | Transaction, claim: Claim) -> list[Task]:
-    service = state.services.find(name=claim.service_name)
-    return [] if service is None else state.tasks.by(slot=slot_key(service.id, claim.slot))
+def _list_tasks(state: State, claim: Claim) -> list[Task]:
+    services = list_claim_services(state, claim)
+    if claim.slot:
+        keys = (slot_key(service.id, claim.slot) for service in services)
+        return [task for key in keys for task in state.tasks.by(slot=key)]
+    return [
+        task
+        for service in services
+        for task in state.tasks.by(service=service.id)
+        if _follows(state, task, claim)
+    ]
+
+
+def _follows(state: State, task: Task, claim: Claim) -> bool:
+    return any(other.id == claim.id for other in list_task_claims(state, task))

@@ -16,6 +16,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 from api.errors import Conflict
+from api.types.claims import VOLUME_LABEL, has_volume_label
 from api.types.configs import ConfigSpec
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
@@ -223,6 +224,8 @@ FEATURES: Final = (
     ),
     Feature(name="names of starting tasks", schema=4, label="skep.dns.early"),
     Feature(name="services that may end", schema=4, label="skep.may-exit"),
+    Feature(name="adopted volumes", schema=4, routes=("/cluster/claims/adopt",)),
+    Feature(name="uses of volumes", schema=4, label=VOLUME_LABEL, is_used=has_volume_label),
 )
 
 

@@ -14,6 +14,7 @@ import structlog
 from api.errors import Unavailable
 from api.ids import new_object_id
 from api.types.tasks import TaskState
+from manager.claims.core.homes import list_claim_services
 from manager.core.dependencies import Dependents
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.access import AccessSettings
@@ -137,7 +138,7 @@ class OrchestrateLoop:
             case Node() as node:
                 self._on_node_event(event.action, event.old, node)
             case Claim() as claim:  # moving or releasing it may have emptied its slot
-                for service in self._store.view().services.by(name=claim.service_name):
+                for service in list_claim_services(self._store.view(), claim):
                     self._queue.add(service.id)
             case AccessSettings():  # a scope may have other nodes now
                 self._enqueue(self._node_dependent_ids)

@@ -12,7 +12,8 @@ from api.types.tasks import TaskState, TaskStatus
 from manager.access.core.placement import get_task_constraints
 from manager.access.core.state import get_access_policy
 from manager.claims.core.binding import reserve_node
-from manager.claims.core.placement import explain_pending, pin_to_claim
+from manager.claims.core.homes import may_have_claims
+from manager.claims.core.placement import NO_NODE, explain_pending, pin_or_hold
 from manager.core.objects.access import AccessSettings
 from manager.core.objects.claim import Claim
 from manager.core.objects.node import Node
@@ -71,6 +72,9 @@ class ScheduleLoop:
         self._unread: Iterator[Node | Task] | None = None
         self._has_more_batches = False
         self._next_retry_s = 0.0
+        # The node to which each pending task with data is pinned, or "".
+        self._pins: dict[str, str] = {}
+        self._may_have_stale_pins = False
 
     async def run(self) -> None:
         """Schedule until cancelled."""
@@ -92,9 +96,11 @@ class ScheduleLoop:
     def on_event(self, event: StoreEvent) -> None:
         """Update the scheduler's cache of nodes and tasks."""
         is_deleted = event.action is Action.REMOVE
+        self._may_have_stale_pins |= bool(self._pins) and _may_move_pins(event)
         match event.object:
             case Task() as task:
                 if is_deleted:
+                    self._pins.pop(task.id, None)
                     self._scheduler.remove_task(task)
                 elif not holds_same_resources(event.old, task):
                     self._set_task(task, event.time_ns)
@@ -103,7 +109,7 @@ class ScheduleLoop:
             case Node() as node:
                 self._scheduler.set_node(node)
             case Claim() as claim:
-                self._requeue_slot(claim)
+                self._note_claim(claim)
             case Volume():
                 self._scheduler.note_volume_change()
             case AccessSettings():
@@ -114,6 +120,8 @@ class ScheduleLoop:
         if self._unread is not None:
             self._read(self._unread)
             return 0.0
+        if self._may_have_stale_pins:
+            self._refresh_pins()
         if decisions := self._take_decisions() or self._start_round():
             await self._commit(decisions)
             return 0.0
@@ -137,9 +145,29 @@ class ScheduleLoop:
         self._unread = None
 
     def _set_task(self, task: Task, now_ns: int) -> None:
-        if task.status.State is TaskState.PENDING:
-            task = pin_to_claim(self._store.view(), task)
-        self._scheduler.set_task(task, now_ns)
+        self._scheduler.set_task(self._pin(task), now_ns)
+
+    def _pin(self, task: Task) -> Task:
+        """Return a task as the scheduler must see it, and remember the home of a pending one."""
+        view = self._store.view()
+        if task.status.State is not TaskState.PENDING or not (task.slot or task.one_off):
+            self._pins.pop(task.id, None)
+        elif may_have_claims(view, task):
+            task = pin_or_hold(view, task)
+            self._pins[task.id] = task.node_id
+        return task
+
+    def _refresh_pins(self) -> None:
+        """Schedule the pending tasks again whose home has changed."""
+        self._may_have_stale_pins = False
+        tasks = self._store.view().tasks
+        for task_id, node_id in [*self._pins.items()]:
+            task = tasks.get(task_id)
+            if task is None or task.status.State is not TaskState.PENDING:
+                del self._pins[task_id]
+            elif (pinned := self._pin(task)).node_id != node_id or node_id == NO_NODE:
+                self._scheduler.remove_task(task)
+                self._scheduler.set_task(pinned, self._now_ns())
 
     def _start_round(self) -> list[Decision]:
         """Give each service with pending tasks its turns; return the first decisions."""
@@ -171,14 +199,14 @@ class ScheduleLoop:
                 log.error("scheduler.failed", service_id=service_id, exc_info=error)
         return decisions
 
-    def _requeue_slot(self, claim: Claim) -> None:
-        """Schedule a slot's pending tasks again, since its claim has changed."""
+    def _note_claim(self, claim: Claim) -> None:
+        """Pin the pending tasks of a slot without mounts, whose image has volumes."""
         view = self._store.view()
-        service = view.services.find(name=claim.service_name)
+        service = view.services.find(name=claim.service_name) if claim.slot else None
         for task in view.tasks.by(slot=slot_key(service.id, claim.slot)) if service else ():
             if task.status.State is TaskState.PENDING:
-                self._scheduler.remove_task(task)
-                self._set_task(task, self._now_ns())
+                self._pins.setdefault(task.id, "")
+                self._may_have_stale_pins = True
 
     async def _commit(self, decisions: list[Decision]) -> None:
         chunks = [
@@ -191,7 +219,14 @@ class ScheduleLoop:
         view = self._store.view()
         for task_id in (stale_id for chunk in stale_ids for stale_id in chunk):
             if (task := view.tasks.get(task_id)) is not None:  # else its event releases it
-                self._scheduler.undo_decision(pin_to_claim(view, task))
+                self._scheduler.undo_decision(self._pin(task))
+
+
+def _may_move_pins(event: StoreEvent) -> bool:
+    """Return whether an event can change a task's home, or end its wait for a former writer."""
+    if isinstance(event.object, Task):
+        return event.action is Action.REMOVE or event.object.status.State > TaskState.RUNNING
+    return True
 
 
 def create_scheduler(get_view: Callable[[], View]) -> Scheduler:

@@ -6,7 +6,9 @@ from collections.abc import Mapping
 
 from api.compatibility import DRAIN_ORDER
 from manager.access.core.placement import find_scope, restrict_nodes
+from manager.claims.core.homes import has_claims
 from manager.claims.core.labels import is_stateful
+from manager.claims.core.overlap import with_safe_order
 from manager.claims.core.placement import pin_to_claim
 from manager.core.compatibility import is_withheld
 from manager.core.dependencies import LABEL as DEPENDS_ON_LABEL
@@ -43,7 +45,7 @@ def build_service_view(
     omitted: the slots whose tasks are left out.
     """
     cluster = next(iter(view.clusters), None)
-    service = get_service(view, service_id)
+    service = with_safe_order(view, get_service(view, service_id))
     rollout = None if service.is_removed else active_rollout(view, service_id)
     if omitted is None:
         tasks = view.tasks.by(service=service_id)
@@ -81,6 +83,7 @@ def build_service_view(
         overlaps_by_default=has_defaults and not explain_no_overlap(view, service),
         waits_for_ports=has_defaults and any(port.Protocol in ("", "tcp") for port in ports),
         pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
+        has_claims=has_claims(view, service),
         omitted=omitted,
     )
 
@@ -160,7 +163,8 @@ def should_rebalance(view: View, service: Service) -> bool:
     default = "" if cluster is None else default_rebalance_policy(cluster)
     spec = service.spec
     is_enabled = spec.Labels.get(LABEL, default) == AUTO
-    return is_enabled and not is_stateful(spec) and not list_cluster_mounts(spec.TaskTemplate)
+    is_movable = not is_stateful(spec) and not list_cluster_mounts(spec.TaskTemplate)
+    return is_enabled and is_movable and not has_claims(view, service)
 
 
 def default_rebalance_policy(cluster: Cluster) -> str:

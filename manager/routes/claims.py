@@ -1,4 +1,4 @@
-"""Routes that list, move and release claims. Not in Docker's API."""
+"""Routes that list, adopt, move and release claims. Not in Docker's API."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from api.errors import InvalidArgument
 from api.http.bodies import EmptyResponse, JsonResponse
 from api.http.openapi import describe
 from api.types.claims import ClaimStatus
+from manager.claims.adopt import adopt
 from manager.claims.operations import list_claims, move_claim, release_claim
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
@@ -17,8 +18,25 @@ router = APIRouter()
 
 @router.get("/cluster/claims", openapi_extra=describe(list[ClaimStatus]))
 async def get_claims(env: Cluster) -> JsonResponse:
-    """List the claims of stateful services."""
+    """List the claims of volumes and of stateful slots."""
     return JsonResponse(list_claims(env))
+
+
+@router.post(
+    "/cluster/claims/adopt",
+    openapi_extra=describe(
+        list[ClaimStatus],
+        query={
+            "name": (str, "The name of a service, or of a volume."),
+            "node": (str, "The node that has the data; by default the only one with the volume."),
+        },
+    ),
+)
+async def post_adopt(env: Cluster, query: Query) -> JsonResponse:
+    """Make the node that has a service's volumes their home."""
+    if not (name := query.text("name")):
+        raise InvalidArgument("the parameter name is missing")
+    return JsonResponse(await adopt(env, name, query.text("node")))
 
 
 @router.post(
@@ -26,7 +44,7 @@ async def get_claims(env: Cluster) -> JsonResponse:
     openapi_extra=describe(None, status=204, query={"node": (str, "The node's name or id.")}),
 )
 async def post_move(name: str, env: Cluster, query: Query) -> EmptyResponse:
-    """Bind a slot to another node."""
+    """Bind a slot or a volume to another node."""
     if not (node := query.text("node")):
         raise InvalidArgument("the parameter node is missing")
     await move_claim(env, name, node)
@@ -35,6 +53,6 @@ async def post_move(name: str, env: Cluster, query: Query) -> EmptyResponse:
 
 @router.delete("/cluster/claims/{name}", openapi_extra=describe(None, status=204))
 async def delete_claim(name: str, env: Cluster) -> EmptyResponse:
-    """Release a claim, so that its slot can start on any node."""
+    """Release a claim, so that its tasks can start on any node."""
     await release_claim(env, name)
     return EmptyResponse(204)

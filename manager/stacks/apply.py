@@ -34,6 +34,7 @@ from manager.stacks.core.members import (
 )
 from manager.stacks.core.phases import with_single_attempts
 from manager.stacks.credentials import add_login_hazards, find_rotations, keep_credentials
+from manager.stacks.homes import settle_homes
 from manager.stacks.services import put_service, restore_service, with_newest_contents
 
 
@@ -52,6 +53,9 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
     changeset.defaults = request.Defaults or changeset.defaults
     if changeset.defaults is StackDefaults.V0_4:
         request = replace(request, Spec=with_single_attempts(request.Spec))
+    if stopped := settle_homes(changeset, request.Spec.Services, prunes=request.Prune):
+        services = [*request.Spec.Services, *stopped]
+        request = replace(request, Spec=replace(request.Spec, Services=services))
     write_objects(changeset, request)
     add_login_hazards(changeset, request)
     leftover_ids = [] if changeset.replaced is None else changeset.replaced.created_ids
@@ -111,6 +115,9 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
 
     snapshot = keep_credentials(changeset, snapshot)
     _restore_dependencies(changeset, snapshot, changeset.tx.now_ns)
+    specs = [saved.spec for saved in snapshot.services.values()]
+    stopped = settle_homes(changeset, specs, prunes=True)
+    _write_services(changeset, [SavedService(spec, "") for spec in stopped], put_service)
     _write_services(changeset, snapshot.services.values(), write)
     check_new_contents(changeset)
     tx = changeset.tx

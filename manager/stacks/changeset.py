@@ -10,6 +10,7 @@ from api.errors import SkepError, strip_rpc_prefix
 from api.types.hazards import Hazard, HazardKind
 from api.types.projects import StackProject
 from api.types.stacks import NAMESPACE_LABEL, FieldChange, StackChange, StackDefaults
+from manager.core.objects.claim import Claim
 from manager.core.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.monitor import RolloutMonitor
@@ -27,6 +28,8 @@ class Changeset:
 
     watched:     the services to wait for.
     pruned_ids:  the objects to remove once the deploy has succeeded.
+    adopted:     the new claims for data that exists.
+    stopped_first: the services that stop in the first step, since a new one takes their data.
     admit:       judges the writes for one object, where no request's store does.
     defaults:    those of the stack, which the changeset's revision stores.
     restores_secrets:  whether secrets may return to earlier values; None leaves it to `defaults`.
@@ -46,6 +49,8 @@ class Changeset:
     created_ids: list[str] = field(default_factory=list)
     pruned_ids: list[str] = field(default_factory=list)
     admit: Callable[[], None] = lambda: None
+    adopted: list[Claim] = field(default_factory=list)
+    stopped_first: list[str] = field(default_factory=list)
     hazards: list[Hazard] = field(default_factory=list)
     restores_secrets: bool | None = None
     skips_canary: bool = False

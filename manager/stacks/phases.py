@@ -20,6 +20,7 @@ from api.types.stacks import (
     StackSpec,
 )
 from api.types.tasks import RestartCondition
+from manager.claims.core.binding import store_claim
 from manager.core.dependencies import Condition, meets_condition
 from manager.core.objects.service import Service
 from manager.core.objects.stack import DeployStep, StackRevision, StackSnapshot, WatchedService
@@ -70,7 +71,7 @@ def divide_into_steps(
     pulls = _plan_image_step(changeset, changed.values(), baseline)
     phases = _describe(tx, [*pulls, *steps], changed | {job.spec.Name: job for job in running})
     if pulls or len(steps) > 1:
-        early = _list_early_services(graph, changed, baseline)
+        early = _list_early_services(graph, changed, baseline) | {*changeset.stopped_first}
         steps = _add_writes(changeset, request, steps, changed, early)
         changeset.target = take_snapshot(tx, changeset.stack, without_ids=changeset.pruned_ids)
         _undo_changes(changeset, request, services.keys() - changed.keys())
@@ -201,6 +202,8 @@ def _undo_changes(
 ) -> None:
     """Undo the trial. Unchanged services still get their new credentials, and may be watched."""
     changeset.tx.undo()
+    for claim in changeset.adopted:
+        store_claim(changeset.tx, claim)
     rest = Changeset(changeset.tx, changeset.stack, changeset.author, changeset.monitor)
     write_objects(rest, _select(request, {("service", name) for name in unchanged}))
     changeset.faults += rest.faults
@@ -278,7 +281,7 @@ def _with_changes(
     replaced_ids = list_versions_of(tx, baseline.contents, replaced_ids)
     own_names = names.difference(revision.inherited_names)
     old_services = {name: before.services[name] for name in own_names & before.services.keys()}
-    new_services = {name: after.services[name] for name in names}
+    new_services = {name: after.services[name] for name in names & after.services.keys()}
     return replace(
         revision,
         snapshot=replace(after, services=revision.snapshot.services | new_services),

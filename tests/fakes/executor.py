@@ -55,6 +55,16 @@ class FakeExecutor:
     remounted: list[str] = field(default_factory=list)
     removed: list[str] = field(default_factory=list)
     volume_labels: dict[str, dict[str, str]] = field(default_factory=dict)
+    image_volumes: list[str] = field(default_factory=list)
+    paths: set[str] = field(default_factory=set)
+
+    def list_image_volumes(self, reference: str, owner: str, confinement: Confinement) -> list[str]:
+        """Return `image_volumes`, for any image."""
+        return self.image_volumes
+
+    async def has_path(self, path: str) -> bool:
+        """Return whether the path is in `paths`."""
+        return path in self.paths
 
     async def has_volume(self, name: str) -> bool:
         """Return whether the volume has an entry in `volume_labels`."""

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from agent.tasks.claimed_volumes import ClaimedVolumeMissing
 from api.errors import SkepError
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
@@ -17,6 +18,7 @@ from api.wire_version import version_plugins
 from manager.core.dispatcher.assign import AssignedObject, AssignmentKey
 from manager.core.dispatcher.node_status import Registration
 from process.tasks import wait_first
+from tests.stateful.disk import Disk
 from tests.stateful.leader import Leader
 from tests.stateful.specs import CHANGE_MODE
 from tests.unit.manager.loops.test_overlays import NodeView
@@ -30,19 +32,30 @@ _JOB_S = 3.0
 
 @dataclass
 class Container:
-    """A task's state on its node. files: its secrets and configs by name, as last written."""
+    """A task's state on its node. files: its secrets and configs by name, as last written.
+
+    volumes: by name or path, whether it writes to them.
+    """
 
     state: TaskState = S.ASSIGNED
     status: ContainerStatus | None = None
     files: dict[str, bytes] = field(default_factory=dict)
     reload: ReloadStatus | None = None
     is_lease_ending: bool = False
+    volumes: dict[str, bool] = field(default_factory=dict)
+    unnamed: list[str] = field(default_factory=list)
+    error: str = ""
     timer: asyncio.TimerHandle | None = None
 
     def to_status(self) -> TaskStatus:
         message = LEASE_ENDING if self.is_lease_ending and self.state is S.RUNNING else ""
         return TaskStatus(
-            State=self.state, Message=message, ContainerStatus=self.status, Reload=self.reload
+            State=self.state,
+            Message=message,
+            ContainerStatus=self.status,
+            Reload=self.reload,
+            Err=self.error,
+            UnnamedVolumes=self.unnamed or None,
         )
 
 
@@ -64,6 +77,7 @@ class Agent:
         self.rejects_tasks = False
         self.missing_images: set[str] = set()
         self.slow_images: set[str] = set()
+        self.disk = Disk()
         self.planned_exits: dict[str, tuple[float, TaskState]] = {}
         self._crashes = crashes
         self._assigned: dict[AssignmentKey, AssignedObject] = {}
@@ -169,7 +183,11 @@ class Agent:
             self._enter(task.ID, max(state, S.ACCEPTED), then=(_STOP_S, S.SHUTDOWN))
         elif task.Spec.ContainerSpec.Image in self.slow_images:
             self._enter(task.ID, S.PREPARING)
-        elif self.rejects_tasks or task.Spec.ContainerSpec.Image in self.missing_images:
+        elif (
+            self.rejects_tasks
+            or task.Spec.ContainerSpec.Image in self.missing_images
+            or not self._mount(task)
+        ):
             self._enter(task.ID, S.REJECTED)
         elif task.DesiredState is S.READY:
             self._enter(task.ID, S.READY)
@@ -178,6 +196,16 @@ class Agent:
             self._enter(task.ID, S.STARTING, then=(_START_S, S.RUNNING))
         elif task.ReloadNumber:
             self._reload(task)
+
+    def _mount(self, task: AssignedTask) -> bool:
+        """Give a new container its volumes; return False if a claimed one is missing."""
+        container = self.containers[task.ID]
+        if container.status is None:
+            try:
+                container.volumes, container.unnamed = self.disk.mount(task)
+            except ClaimedVolumeMissing as error:
+                container.error = error.message
+        return not container.error
 
     def _reload(self, task: AssignedTask) -> None:
         """Switch a container's files, and report a little later that it has stayed healthy."""

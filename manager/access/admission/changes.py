@@ -21,6 +21,7 @@ from manager.access.admission.core.review import Review
 from manager.access.admission.core.services import admit_service, choose_confinement
 from manager.access.core.nodes import may_run_on
 from manager.access.core.state import get_access_policy
+from manager.claims.core.homes import list_claim_services
 from manager.core.objects.claim import Claim
 from manager.core.objects.owners import get_owner
 from manager.core.objects.revision import Revision
@@ -66,20 +67,29 @@ def _admit(review: Review) -> None:
 
 def _admit_claim(review: Review, old: Claim | None, new: Claim | None) -> None:
     if old is None:
-        raise AdminRequired(review.rights.user, "a new claim")
-    services = review.tx.services.by(name=old.service_name)
+        assert new is not None
+        if not new.source:
+            raise AdminRequired(review.rights.user, "a new claim")
+        old = new
+    services = review.tx.services.by(name=old.service_name) if old.service_name else []
+    is_released = new is None or not new.node_id
     for owned in (old, *services):  # an administrator's service may have taken the name
         review.rights.require(
-            "delete" if new is None else "update", "claim", get_owner(owned), old.name
+            "delete" if is_released else "update", "claim", get_owner(owned), old.name
         )
     scope = review.rights.get_scope(get_owner(old))
     node = None if new is None else review.tx.nodes.get(new.node_id)
     if scope is not None and node is not None and not may_run_on(scope, node):
         raise PermissionDenied(
             f"the keys 'nodes' and 'managers' of the scope {scope.Name} exclude the node "
-            f"{node.display_name}, so the slot {old.name} could not start there"
+            f"{node.display_name}, so the {'tasks of' if old.source else 'slot'} {old.name} could "
+            "not start there"
         )
-    review.service_ids.update(service.id for service in services)
+    review.service_ids.update(
+        service.id
+        for service in list_claim_services(review.tx, old)
+        if review.rights.allows("update", "claim", get_owner(service))
+    )
 
 
 def _admit_stack_revision(

@@ -5,9 +5,11 @@ from __future__ import annotations
 from functools import partial
 
 from api.cluster_errors import InvalidSpec
+from api.types.claims import VOLUME_LABEL, VolumeUse, get_volume_label, get_volume_use
 from api.types.services import ServiceSpec, UpdateOrder
 from manager.autoscale.core.policy import PREFIX as AUTOSCALE_PREFIX
 from manager.claims.core.labels import LABEL, list_slot_volumes, parse_stateful_label
+from manager.claims.core.mounts import list_mounts
 from manager.core.rollout.policy import Strategy, parse_rollout_policy
 
 _TWO_WRITERS = "would run two tasks on one volume"
@@ -20,6 +22,16 @@ def check_stateful_service(spec: ServiceSpec) -> None:
         raise InvalidSpec(f"label {LABEL}: write the value true or false")
     if is_enabled and (reason := _find_update_fault(spec) or _find_volume_fault(spec)):
         raise InvalidSpec(f"label {LABEL}: {reason}")
+
+
+def check_volume_labels(spec: ServiceSpec) -> None:
+    """Validate the label `skep.volume` of a service's mounts. Errors: InvalidSpec."""
+    for mount in list_mounts(spec.TaskTemplate):
+        if get_volume_label(mount) is not None and get_volume_use(mount) is None:
+            raise InvalidSpec(
+                f"label {VOLUME_LABEL} of the volume at {mount.Target}: write one of the values "
+                f"{', '.join(VolumeUse)}"
+            )
 
 
 def _find_update_fault(spec: ServiceSpec) -> str:

@@ -8,7 +8,7 @@ from typing import Final
 from api.container_templates import TemplateContext, expand_container
 from api.label_values import parse_boolean, unquote
 from api.templates.limits import Budget
-from api.types.claims import list_claimable_volumes
+from api.types.claims import CLAIMED_VOLUMES_LABEL, list_claimable_volumes
 from api.types.container_spec import ContainerSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec
@@ -25,6 +25,16 @@ def parse_stateful_label(labels: Mapping[str, str]) -> bool | None:
 def is_stateful(spec: ServiceSpec) -> bool:
     """Return whether a service's slots are bound to their nodes and volumes."""
     return spec.Mode.Replicated is not None and bool(parse_stateful_label(spec.Labels))
+
+
+def is_unbound(labels: Mapping[str, str]) -> bool:
+    """Return whether `skep.stateful=false` lets a service run anywhere, whatever it mounts."""
+    return LABEL in labels and parse_stateful_label(labels) is False
+
+
+def is_bound_task(task: Task) -> bool:
+    """Return whether a task was assigned to its node with a claim, or has made one there."""
+    return CLAIMED_VOLUMES_LABEL in task.service_labels or bool(task.status.UnnamedVolumes)
 
 
 def is_stateful_task(task: Task) -> bool:

@@ -16,6 +16,7 @@ from api.cluster_errors import (
     ServiceRename,
     StaleVersion,
 )
+from api.task_labels import has_same_tasks
 from api.types.services import (
     ServiceMode,
     ServiceSpec,
@@ -24,6 +25,7 @@ from api.types.services import (
     UpdateStatus,
 )
 from manager.autoscale.core.count import is_count_change, keep_count, resolve_count, without_count
+from manager.claims.core.overlap import check_service_overlap
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import (
     check_content_rights,
@@ -164,6 +166,7 @@ def store_update(
         *describe_expired_references(tx, stored.spec.TaskTemplate),
         *list_mount_type_warnings(tx, stored.spec.TaskTemplate),
         *admit_route_change(tx, service.spec, stored),
+        *([] if has_same_tasks(service.spec, stored.spec) else check_service_overlap(tx, stored)),
         *admit_rollout(tx, stored, previous_rollout),
         *_warn_if_blocked(tx, stored),
         *list_address_warnings(stored.spec, tx.nodes),

@@ -24,6 +24,7 @@ from api.types.assignments import (
 from api.types.cluster_networks import ClusterNetwork, PortConfig
 from api.types.tasks import TaskSpec, TaskState
 from api.wire_version import VERSION
+from manager.claims.core.task_mounts import with_kept_mounts
 from manager.core.allocator.tasks import has_addresses
 from manager.core.cluster_network import find_network, network_to_api
 from manager.core.image_registry import get_registry
@@ -281,7 +282,7 @@ def _to_assigned_task(task: Task, service: Service | None, view: View) -> Assign
         ServiceLabels=task.service_labels,
         Slot=task.api_slot,
         NodeID=task.node_id,
-        Spec=task.spec,
+        Spec=with_kept_mounts(task),
         DesiredState=task.desired_state,
         Status=task.status,
         Networks=[

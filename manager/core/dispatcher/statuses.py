@@ -7,7 +7,9 @@ from functools import lru_cache
 from msgspec.structs import replace
 
 from api.errors import Forbidden, InvalidArgument
+from api.types.claims import KEEPS_UNNAMED_LABEL
 from api.types.tasks import TaskState, TaskStatus
+from api.unnamed_volumes import MAX_UNNAMED_VOLUMES, is_unnamed_volume
 from manager.core.objects.task import Task
 from manager.core.task_state import apply_status
 from manager.secrets.reload.core.progress import record_progress
@@ -70,4 +72,14 @@ def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> T
     timestamp_ns = max(timestamp_ns, _parse_stored_time(old_status.Timestamp))
     reload = None if task.reload is None else status.Reload
     status = replace(status, Timestamp=to_api_time(timestamp_ns), Reload=reload)
+    if status.UnnamedVolumes is not None:
+        status = replace(status, UnnamedVolumes=_select_unnamed(task, status.UnnamedVolumes))
     return record_progress(apply_status(task, status, now_ns), now_ns)
+
+
+def _select_unnamed(task: Task, volumes: list[str]) -> list[str] | None:
+    """Return the reported volumes that are the slot's own: a node must not claim any others."""
+    if KEEPS_UNNAMED_LABEL not in task.service_labels:
+        return None
+    own = [name for name in volumes if is_unnamed_volume(task.service_name, task.slot, name)]
+    return own[: 2 * MAX_UNNAMED_VOLUMES] or None

@@ -75,13 +75,13 @@ def _sort_for_removal(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) ->
 
     Slots without a running task come first. The remaining slots are taken from the nodes with the
     most tasks, highest slot number first. In a rollout, slots with a canary task come last.
-    A stateful service loses its highest slots, so that its names and volumes have no gaps.
+    A service with claims loses its highest slots, so that its names and volumes have no gaps.
     """
     node_ids = draft.omitted.filled | {
         key: _find_running_node_id(draft, tasks) for key, tasks in filled.items()
     }
     keys = sorted(node_ids, key=slot_order)
-    if is_stateful(draft.service.spec):
+    if is_stateful(draft.service.spec) or draft.view.has_claims:
         return keys[::-1]
     canary_keys = {key for key, tasks in filled.items() if draft.has_canary(tasks)}
     canary_keys |= draft.omitted.canaries

@@ -38,6 +38,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     overlaps_by_default: without an order of its own, the service is replaced start-first.
     waits_for_ports:     a replacement counts as running only once it listens on its ports.
     pinned_task_ids:     the pending tasks that can only run on the node that they should leave.
+    has_claims:          the service follows a claim, so its tasks cannot leave their nodes.
     omitted:             the slots whose tasks are not in `tasks`; None if the view has all tasks.
     """
 
@@ -61,6 +62,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     overlaps_by_default: bool = False
     waits_for_ports: bool = False
     pinned_task_ids: frozenset[str] = frozenset()
+    has_claims: bool = False
     omitted: OmittedSlots | None = None
 
 

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from api.additions import Additions, compute_min_version
 from api.types.tasks import TaskStatus
+from manager.core.objects.claim import Claim
 from manager.core.objects.cluster import Cluster, RootCA
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
@@ -62,7 +63,6 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "project": 4,
     },
     Volume: {"publications": 3, "open_call": 3, "error": 3},
-    TaskStatus: {"Reload": 3},
     Task: {
         "drained_node_id": 3,
         "reload": 3,
@@ -72,6 +72,8 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "pull_for": 4,
         "replaced_task_id": 4,
     },
+    Claim: {"source": 4, "reserved": 4},
+    TaskStatus: {"Reload": 3, "UnnamedVolumes": 4},
 }
 """The added fields and their schemas, by Struct (stored objects and Structs inside them)."""
 

@@ -285,6 +285,21 @@ def slot_key(service_id: str, slot: int) -> str:
     return f"{service_id}.{slot}"
 
 
+def _folder_realm(claim: Claim) -> tuple[str, ...]:
+    return (claim.realm,) if claim.source.startswith("/") and claim.node_id else ()
+
+
+def _unnamed_slot(claim: Claim) -> tuple[str, ...]:
+    is_unnamed = claim.source and claim.slot and claim.node_id
+    return (f"{claim.service_name}.{claim.slot}",) if is_unnamed else ()
+
+
+def _mounted_volumes(service: Service) -> list[str]:
+    container = service.spec.TaskTemplate.ContainerSpec
+    mounts = container.Mounts if container is not None else ()
+    return [*{mount.Source for mount in mounts if mount.Source and mount.Type == "volume"}]
+
+
 CLUSTERS: Table[Cluster] = Table("cluster", Cluster, _SPEC_INDEXES, name=_spec_name)
 NODES: Table[Node] = Table(
     "node",
@@ -309,6 +324,7 @@ SERVICES: Table[Service] = Table(
         "runtime": TableIndex(lambda service: (service.spec.TaskTemplate.Runtime,), ("spec",)),
         "content": TableIndex(_contents_of_service, ("spec", "previous_spec")),
         "endpoint": TableIndex(_endpoints_of_service, ("spec", "previous_spec", "endpoint.Ports")),
+        "mount": TableIndex(_mounted_volumes, ("spec",)),
         "host": TableIndex(_hosts, ("spec", "is_removed")),
         "https_host": TableIndex(_https_hosts, ("spec", "is_removed")),
     },
@@ -370,6 +386,10 @@ CLAIMS: Table[Claim] = Table(
     Claim,
     {
         "service": _name_index(lambda claim: claim.service_name, "service_name"),
+        "source": TableIndex(lambda claim: [*{*claim.sources}], ("volumes", "reserved")),
+        "source_name": TableIndex(lambda claim: [claim.name] if claim.source else [], ("source",)),
+        "folders": TableIndex(_folder_realm, ("source", "node_id")),
+        "unnamed": TableIndex(_unnamed_slot, ("source", "slot", "node_id")),
         "owner": _attribute_index("owner"),
     },
 )

@@ -11,7 +11,7 @@ from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from api.labels import LabelScope, check_labels
 from api.types.services import ServiceSpec
 from manager.autoscale.core.admission import check_autoscaling
-from manager.claims.core.admission import check_stateful_service
+from manager.claims.core.admission import check_stateful_service, check_volume_labels
 from manager.core import cron_schedule, dependencies
 from manager.core.ingress_labels import check_ingress_labels
 from manager.core.port_addresses import check_address_label
@@ -81,6 +81,7 @@ def check_service_labels(
     # Do not warn about a container label that is also set on the service, where it takes effect.
     exempt = [spec.Labels, *map(_container_labels, stored)]
     warnings += check_labels(_container_labels(spec), LabelScope.CONTAINER, exempt, level=level)
+    warnings += _check_unless_stored(check_volume_labels, spec, stored)
     if any(key.startswith(_SKEP_PREFIX) for key in spec.Labels):
         warnings += _check_feature_labels(spec, stored)
     return warnings

@@ -11,6 +11,7 @@ from api.types.nodes import NodeAvailability
 from api.types.tasks import TaskState
 from manager.access.core.nodes import may_run_on
 from manager.access.core.placement import find_scope
+from manager.claims.core.homes import has_home
 from manager.claims.core.labels import is_stateful
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -35,7 +36,9 @@ def list_exposed_mounts(
     return [
         mount
         for mount in list_service_mounts(service, slot)
-        if mount.storage is VolumeStorage.LOCAL and _is_local_on_nodes(state, mount.name)
+        if mount.storage is VolumeStorage.LOCAL
+        and _is_local_on_nodes(state, mount.name)
+        and not has_home(state, service, mount.name, slot)
     ]
 
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
 from api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, TaskState
-from manager.claims.core.labels import is_stateful
+from manager.claims.core.placement import WAITS_FOR_DATA
 from manager.core.completion import has_completed
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.objects.service import Service
@@ -160,7 +160,7 @@ def _is_fine(view: View, task: Task, now_ns: int) -> bool:
 def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) -> _Cause:
     newest = max(tasks, key=lambda task: (task.meta.created_ns, task.attempt))
     if is_refused_by_scheduler(newest):
-        is_bound = is_stateful(service.spec) and "volume" in newest.status.Err
+        is_bound = newest.status.Err.startswith(WAITS_FOR_DATA)
         return _Cause("volume" if is_bound else "no-node", newest.status.Err)
     if is_finished(newest, now_ns):
         prefix = "not restarted" if service.job is None else "the job failed"

@@ -10,8 +10,9 @@ from api.types.containers import Mount
 from api.types.node_volumes import VolumeStorage
 from api.types.nodes import NodeAvailability
 from api.types.tasks import TaskState
+from manager.claims.core.homes import get_service_user
 from manager.claims.core.labels import is_stateful
-from manager.core.objects.claim import claim_id
+from manager.claims.core.placement import NO_NODE, Home, explain_split, find_home
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -63,10 +64,15 @@ def choose_position(tx: Transaction, service: Service, suffix: str) -> Position:
 
 
 def _find_claimed(tx: Transaction, service: Service, slot: int) -> Position | None:
-    claim = tx.claims.get(claim_id(service.spec.Name, slot))
-    if claim is None or not is_stateful(service.spec):
+    """Return the home of a slot's data. Errors: Conflict if that data is on several nodes."""
+    user = get_service_user(tx, service)
+    home = Home() if user is None else find_home(tx, user.in_slot(slot))
+    if not home.claims:
         return None
-    return Position(slot, claim.node_id, {CLAIMED_VOLUMES_LABEL: ",".join(claim.volumes)})
+    if home.node_id == NO_NODE:
+        raise Conflict(f"service {service.spec.Name} {explain_split(tx, home.claims)}")
+    volumes = dict.fromkeys(volume for claim in home.claims for volume in claim.volumes)
+    return Position(slot, home.node_id, {CLAIMED_VOLUMES_LABEL: ",".join(volumes)})
 
 
 def _find_data(

@@ -16,6 +16,7 @@ from api.types.nodes import NodeState
 from api.types.stacks import TaskForecast
 from api.types.tasks import TaskState, TaskStatus
 from manager.access.core.placement import get_task_constraints
+from manager.claims.core.overlap import with_safe_order
 from manager.claims.core.placement import explain_pending, pin_to_claim
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -62,7 +63,7 @@ def forecast_tasks(
     replace have stopped, and the jobs have completed. `on_placed` receives the other new tasks,
     each with its node.
     """
-    turnovers = [_compute_turnover(tx, service) for service in services]
+    turnovers = [_compute_turnover(tx, with_safe_order(tx, service)) for service in services]
     unplaced = _run_trial(_Trial(tx, on_placed), turnovers) if any(t.new for t in turnovers) else {}
     return {
         t.service.spec.Name: replace(t.forecast, Unplaced=dict(unplaced.get(t.service.id, {})))

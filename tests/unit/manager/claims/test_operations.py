@@ -98,6 +98,7 @@ def test_slot_of_a_removed_node_waits_until_its_claim_is_moved(machine, cluster)
     cluster.wait(30)
     assert "has left the swarm: use `skep claim move db.1 NODE`" in get_task(cluster, 1).status.Err
 
+    cluster.agents[nodes[2]].disk.volumes.add("data-1")
     cluster.call(move_claim(cluster.env, "db.1", f"host-{nodes[2]}"))
     cluster.wait(5)
 

@@ -1,0 +1,224 @@
+"""The data of a deploy: adopt volumes that exist, refuse what cannot share a node, name hazards."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from api.types.hazards import Hazard, HazardKind
+from api.types.services import ServiceSpec
+from api.types.stacks import StackDefaults
+from manager.claims.core.adoption import (
+    is_given_up,
+    list_mounting_tasks,
+    list_nodes_in_use,
+    list_nodes_with_copy,
+    name_nodes,
+)
+from manager.claims.core.binding import build_claim, store_claim
+from manager.claims.core.choice import count_tasks, iter_nodes_with_room, list_suitable_nodes
+from manager.claims.core.hazards import iter_hazards
+from manager.claims.core.homes import (
+    VolumeUser,
+    build_user,
+    find_mount_claims,
+    has_homes,
+    list_sharers,
+    list_slots,
+    needs_home,
+)
+from manager.claims.core.mounts import DataKind, DataMount, describe_data
+from manager.claims.core.overlap import check_overlap, find_exclusive
+from manager.claims.core.placement import (
+    advise,
+    explain_no_common_node,
+    explain_split,
+    list_group_claims,
+)
+from manager.core.scheduler.constraint import is_met, parse_constraints
+from manager.stacks.changeset import Changeset
+from manager.stacks.core.members import list_services
+
+
+@dataclass(frozen=True, slots=True)
+class _Change:
+    """A stack's services by name, before and after a deploy; None if one has no data to follow."""
+
+    before: dict[str, VolumeUser | None]
+    after: dict[str, VolumeUser | None]
+    is_switch: bool
+
+    def is_unchanged(self, user: VolumeUser) -> bool:
+        old = self.before.get(user.name)
+        return not self.is_switch and old is not None and _placement(old) == _placement(user)
+
+
+def settle_homes(
+    changeset: Changeset, specs: Sequence[ServiceSpec], *, prunes: bool
+) -> list[ServiceSpec]:
+    """Prepare the homes for a stack's next services. Call this before the services are written.
+
+    Returns the specs, without replicas, of the services that hand their data to a new name.
+    """
+    tx, stack = changeset.tx, changeset.stack
+    had_homes, gets_homes = has_homes(tx, stack), changeset.defaults is not StackDefaults.V0_3
+    stored = {service.spec.Name: service.spec for service in list_services(tx, stack)}
+    declared = {spec.Name: spec for spec in specs}
+    change = _Change(
+        before={name: build_user(s, stack, has_homes=had_homes) for name, s in stored.items()},
+        after={
+            name: build_user(spec, stack, has_homes=gets_homes)
+            for name, spec in (declared if prunes else stored | declared).items()
+        },
+        is_switch=gets_homes and not had_homes,
+    )
+    if had_homes and not gets_homes:
+        message = "with the defaults 0.3.0, new volumes get no home; those that have one keep it"
+        remedy = "deploy with `--defaults 0.4.0`"
+        changeset.hazards.append(
+            Hazard(
+                Kind=HazardKind.DATA.value, Object=f"stack {stack}", Message=message, Remedy=remedy
+            )
+        )
+    changeset.hazards += iter_hazards(tx, change.before, change.after, declared)
+    planned = dict.fromkeys(stored) | change.after
+    seen: set[str] = set()
+    for user in filter(None, map(change.after.get, declared)):
+        with changeset.attempt("service", user.name):
+            if user.name not in stored:  # an update checks this itself
+                changeset.warn("service", user.name, check_overlap(tx, user, planned))
+            if gets_homes and user.name not in seen:
+                group = list_sharers(tx, user, planned)
+                seen.update(member.name for member in group)
+                _settle_group(changeset, change, group)
+    stopped = [*_iter_handovers(changeset, change, declared.keys(), prunes=prunes)]
+    changeset.stopped_first = [spec.Name for spec in stopped]
+    return stopped
+
+
+def _settle_group(changeset: Changeset, change: _Change, group: Sequence[VolumeUser]) -> None:
+    """Give a group of sharers the home that its data has, or check that it can have one."""
+    tx, first = changeset.tx, group[0]
+    members = [user for user in group if user.name in change.after]
+    if all(map(change.is_unchanged, members)):
+        return
+    faults = [
+        fault
+        for user, mount in _list_new_data(change, members)
+        if needs_home(tx, user, mount)
+        and not find_mount_claims(tx, user, mount)
+        and (fault := _adopt(changeset, group, user, mount))
+    ]
+    if not faults and first.mounts and count_tasks(group) > 1:
+        faults = [*filter(None, [_explain_unfit(changeset, change, group)])]
+    changeset.faults += [f"service {first.name}: {fault}" for fault in dict.fromkeys(faults)]
+
+
+def _list_new_data(
+    change: _Change, members: Sequence[VolumeUser]
+) -> Iterator[tuple[VolumeUser, DataMount]]:
+    for member in members:
+        old = None if change.is_switch else change.before.get(member.name)
+        for user in list_slots(member) if member.in_slot(1).mounts else ():
+            known = [] if old is None else old.in_slot(user.slot).mounts
+            for mount in user.mounts:
+                if mount not in known and (mount.is_per_slot or user.slot <= 1):
+                    yield user, mount
+
+
+def _adopt(
+    changeset: Changeset, group: Sequence[VolumeUser], user: VolumeUser, mount: DataMount
+) -> str:
+    """Claim the one node that has a mount's data, if any has it; return a fault if several do."""
+    tx = changeset.tx
+    tasks = [] if mount.kind is DataKind.UNNAMED else list_mounting_tasks(tx, user, mount)
+    node_ids = in_use = list_nodes_in_use(tx, tasks)
+    if not in_use:
+        node_ids = [
+            node_id
+            for node_id in list_nodes_with_copy(tx, user, mount, tasks)
+            if not is_given_up(tx, mount.source, node_id)
+        ]
+        allowed = [id_ for id_ in node_ids if _meets_constraints(changeset, group, id_)]
+        node_ids = allowed if len(allowed) == 1 else node_ids
+    if len(node_ids) == 1:
+        claim = build_claim(tx, user, mount.source, node_ids[0], is_bound=True)
+        changeset.adopted.append(store_claim(tx, claim))
+    if len(node_ids) <= 1:
+        return ""
+    is_folder = mount.kind is DataKind.FOLDER
+    own_copy = (
+        "the service the label skep.stateful=false"
+        if is_folder
+        else "the volume the label skep.volume=cache"
+    )
+    return (
+        f"{describe_data(mount.source)} {'is in use' if in_use else 'exists'} on "
+        f"{name_nodes(tx, node_ids)}: name the node that has the data with `skep claim adopt "
+        f"{user.name if is_folder else mount.source} NODE`; or, if each node may have its own "
+        f"copy, give {own_copy}"
+    )
+
+
+def _meets_constraints(changeset: Changeset, group: Sequence[VolumeUser], node_id: str) -> bool:
+    placements = filter(None, (user.spec.TaskTemplate.Placement for user in group))
+    constraints = [text for placement in placements for text in placement.Constraints]
+    return is_met(parse_constraints(constraints), changeset.tx.nodes.require(node_id))
+
+
+def _explain_unfit(changeset: Changeset, change: _Change, group: Sequence[VolumeUser]) -> str:
+    """Return why a group cannot run on one node. With a home, the scheduler's trial decides."""
+    tx = changeset.tx
+    if claims := list_group_claims(tx, group):
+        if len({claim.node_id for claim in claims}) > 1:
+            return explain_split(tx, claims)
+        # The trial does not know yet that the stack has homes, and pins only the direct users.
+        node = tx.nodes.get(claims[0].node_id) if change.is_switch else None
+        if node is None or _meets_constraints(changeset, group, node.id):
+            return ""
+        return (
+            f"it shares data that is on {node.display_name}, which the constraints of "
+            f"{', '.join(user.name for user in group)} do not all allow: {advise(node, claims)}"
+        )
+    if not any(needs_home(tx, user, mount) for user in group for mount in user.mounts):
+        return ""
+    nodes = list_suitable_nodes(tx, group)
+    if next(iter_nodes_with_room(tx, group, nodes), None) is not None:
+        return ""
+    room = "has room for all, by their reservations, host ports and replicas for each node"
+    return explain_no_common_node(group, room if nodes else "meets all their constraints")
+
+
+def _iter_handovers(
+    changeset: Changeset, change: _Change, declared: Collection[str], *, prunes: bool
+) -> Iterator[ServiceSpec]:
+    """Stop each service that has a new name: a prune at the end would be too late for its data."""
+    new = [user for name in declared if name not in change.before and (user := change.after[name])]
+    for name, old in change.before.items():
+        replicated = old and old.spec.Mode.Replicated
+        if old is None or not replicated or not replicated.Replicas or name in declared:
+            continue
+        source = find_exclusive(changeset.tx, old)
+        places = {(m.source, m.target) for m in old.in_slot(1).mounts if m.source == source}
+        for user in (user for user in new if user.spec.Mode.Replicated is not None):
+            if not any(
+                m.is_written and (m.source, m.target) in places for m in user.in_slot(1).mounts
+            ):
+                continue
+            if prunes:
+                mode = replace(old.spec.Mode, Replicated=replace(replicated, Replicas=0))
+                yield replace(old.spec, Mode=mode)
+            else:
+                changeset.faults.append(
+                    f"service {user.name}: it would write to {describe_data(source)} beside "
+                    f"{name}, which is not in the file: deploy with --prune, which stops it first"
+                )
+            break
+
+
+def _placement(user: VolumeUser) -> object:
+    """Return the parts of a service that decide where it can run."""
+    placement = user.spec.TaskTemplate.Placement
+    return user.in_slot(1).mounts, user.spec.Mode, placement.Constraints if placement else []
