@@ -137,6 +137,7 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.secrets.change-mode": Label(),
     "skep.secrets.change-signal": Label(),
     "skep.secrets.env.NAME": Label(),
+    "skep.secrets.env-file": Label(),
     "skep.socket.path": Label(),
     "skep.socket.role": Label(),
     "skep.socket.scope": Label(),

@@ -1,7 +1,8 @@
 """Secret variables: the labels `skep.secrets.env.VARIABLE=TARGET`, and the values that they allow.
 
 TARGET is the target of one of the service's secrets or configs. The variable gets the content of
-that file. No error of this module quotes a value.
+that file. With `skep.secrets.env-file=TARGET,…`, each line of such a file becomes a variable
+(env_files.py). No error of this module quotes a value.
 """
 
 from __future__ import annotations
@@ -12,14 +13,13 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from api.change_mode import SECRETS_DIR
+from api.env_files import VARIABLE_LIMIT_BYTES
 from api.errors import InvalidArgument
 from api.label_values import unquote
 from api.types.tasks import TaskSpec
 
 PREFIX: Final = "skep.secrets.env."
-
-VARIABLE_LIMIT_BYTES: Final = 128 << 10
-"""The kernel's limit for `NAME=VALUE` with its terminating NUL (MAX_ARG_STRLEN)."""
+FILES_LABEL: Final = "skep.secrets.env-file"
 
 
 class VariableSource(NamedTuple):
@@ -76,9 +76,31 @@ def find_sources(spec: TaskSpec, labels: Mapping[str, str]) -> dict[str, Variabl
     }
 
 
+def parse_env_files(labels: Mapping[str, str]) -> list[str]:
+    """Return the targets of a service's files of variables."""
+    text = labels.get(FILES_LABEL)
+    return [] if text is None else [target.strip() for target in unquote(text).split(",")]
+
+
+def find_source(spec: TaskSpec, target: str) -> VariableSource | None:
+    """Return the secret, or else the config, that a task has at a target."""
+    by_path = {source.path: source for source in list_sources(spec)}
+    return by_path.get(to_secret_path(target)) or by_path.get(to_config_path(target))
+
+
+def find_env_files(spec: TaskSpec, labels: Mapping[str, str]) -> list[VariableSource]:
+    """Return a task's files of variables, in order. An unknown target is left out."""
+    return [source for target in parse_env_files(labels) if (source := find_source(spec, target))]
+
+
+def list_variable_sources(spec: TaskSpec, labels: Mapping[str, str]) -> list[VariableSource]:
+    """Return each secret and config that a task has as one variable or as several."""
+    return [*dict.fromkeys([*find_sources(spec, labels).values(), *find_env_files(spec, labels)])]
+
+
 def list_variable_ids(spec: TaskSpec, labels: Mapping[str, str]) -> set[str]:
     """Return the ids of the secrets and configs that a task has as variables."""
-    return {source.id for source in find_sources(spec, labels).values()}
+    return {source.id for source in list_variable_sources(spec, labels)}
 
 
 def to_variable_value(name: str, content: bytes) -> str:

@@ -18,6 +18,7 @@ TASK_LABELS: Final[Mapping[str, int]] = {
     "skep.identity.": 2,
     "skep.secrets.change-": 2,
     "skep.secrets.env.": 2,
+    "skep.secrets.env-file": 3,
     "skep.socket.": 2,
 }
 """The prefixes of task labels, each with the first wire version whose nodes read them."""

@@ -19,7 +19,7 @@ from api.types.cluster_networks import ClusterNetwork
 from api.types.nodes import NodeDescription, PluginDescription
 from api.types.tasks import TaskStatus
 
-VERSION: Final = 2
+VERSION: Final = 3
 
 ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     AssignedSecret: {"LeaseLabels": 2},

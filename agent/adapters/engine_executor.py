@@ -129,6 +129,7 @@ class EngineExecutor:
         container: TaskContainer,
         files: Sequence[TaskFileMount],
         secret_env: Mapping[str, str] | None = None,
+        secret_env_files: Mapping[str, str] | None = None,
     ) -> str:
         """Create the container."""
         if self._env.settings.current.is_rootless:
@@ -145,6 +146,7 @@ class EngineExecutor:
                 container.name,
                 file_mounts,
                 secret_env=secret_env,
+                secret_env_files=secret_env_files,
                 is_task=True,
                 owner=container.owner,
                 admission=self._get_admission(container.owner, container.confinement),

@@ -66,10 +66,12 @@ class Executor(Protocol):
         container: TaskContainer,
         files: Sequence[TaskFileMount],
         secret_env: Mapping[str, str] | None = None,
+        secret_env_files: Mapping[str, str] | None = None,
     ) -> str:
         """Create the container with these files; return its id.
 
         secret_env: the host file with the value of each secret variable, by the variable's name.
+        secret_env_files: the same for variables that are lines of a file of variables.
         """
         ...
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 import structlog
 
+from agent.core.secret_variables import find_env_file_targets
 from agent.core.socket_grant import build_principal
 from agent.core.task_files import TaskFile, TaskFileMount
 from agent.core.task_to_container import TaskContainer, get_http_port, task_name
@@ -132,7 +133,7 @@ class TaskController:
         files = await self._env.build_files(self._task)
         mounts = [*await self._write_files(files), *token_mounts, *await self._open_socket()]
         async with self._env.pin_networks(self._task):
-            await self._env.executor.create(container, mounts, self._locate_variables(files))
+            await self._env.executor.create(container, mounts, *self._locate_variables(files))
 
     async def start(self) -> None:
         """Start the container, and wait until it is healthy or has exited with code 0.
@@ -311,10 +312,13 @@ class TaskController:
         is_switchable = is_reloadable(self._task.ServiceLabels)
         return await self._env.files.write(self._task.ID, files, is_switchable=is_switchable)
 
-    def _locate_variables(self, files: Sequence[TaskFile]) -> dict[str, str]:
-        """Return the host file with the value of each secret variable."""
+    def _locate_variables(self, files: Sequence[TaskFile]) -> tuple[dict[str, str], dict[str, str]]:
+        """Return the host file of each secret variable: of the whole files, and of the lines."""
         task = self._task
         sources = find_sources(task.Spec, task.ServiceLabels)
         is_switchable = is_reloadable(task.ServiceLabels)
         paths = self._env.files.locate(task.ID, files, is_switchable=is_switchable)
-        return {name: paths[source.path] for name, source in sources.items()}
+        return (
+            {name: paths[source.path] for name, source in sources.items()},
+            {name: paths[target] for name, target in find_env_file_targets(task, files).items()},
+        )

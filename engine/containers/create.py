@@ -64,6 +64,7 @@ async def create(
     platform: str = "",
     *,
     secret_env: Mapping[str, str] | None = None,
+    secret_env_files: Mapping[str, str] | None = None,
     is_task: bool = False,
     shallow_read_only: bool = False,
     owner: str | None = None,
@@ -72,7 +73,8 @@ async def create(
     """Create a container atomically.
 
     `files` maps container paths to host files, which are mounted read-only and hidden from inspect.
-    `secret_env` maps the names of secret variables to the host files with their values.
+    `secret_env` maps the names of secret variables to the host files with their values, and
+    `secret_env_files` those of others to the files of variables that have them.
     An image for another platform causes a warning, unless `platform` requests that platform.
     With `shallow_read_only`, submounts of read-only binds stay writable.
     `is_task` marks a service's container; see `redirect_docker_socket`.
@@ -121,6 +123,7 @@ async def create(
             record,
             mounts=with_hidden_files(record.mounts, files or {}),
             secret_env=dict(secret_env or {}),
+            secret_env_files=dict(secret_env_files or {}),
         )
         await _create_resources(env, record, rollback)
         if admission is not UNRESTRICTED:

@@ -6,7 +6,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.exec_instance import ExecInstance
 from engine.containers.oci_spec import lookup_user
 from engine.containers.record import ContainerRecord
-from engine.containers.secret_env import read_secret_env
+from engine.containers.secret_env import list_secret_names, read_secret_env
 from engine.containers.teardown import get_runtime
 from engine.core.containers.container_state import NotRunning
 from engine.core.runtime.oci_spec import Namespaces, SpecInput, build_exec_process
@@ -40,7 +40,7 @@ async def prepare_process(
         console_size=console_size,
     )
     directory = await env.bundles.write_exec(
-        record.id, instance.id, process, has_secrets=bool(record.secret_env)
+        record.id, instance.id, process, has_secrets=bool(list_secret_names(record))
     )
     return ExecSpec(
         container_id=record.id,

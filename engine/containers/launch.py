@@ -27,6 +27,7 @@ from engine.containers.oci_spec import (
 )
 from engine.containers.record import ContainerRecord
 from engine.containers.sandbox import open_network, static_endpoints
+from engine.containers.secret_env import list_secret_names
 from engine.containers.teardown import get_runtime, teardown
 from engine.core.containers.container_state import LifecycleEvent, apply_event
 from engine.core.containers.health import HealthState, build_probe
@@ -103,7 +104,7 @@ async def _spawn_monitor(
     config = record.config
     spec = MonitorSpec(
         container_id=record.id,
-        bundle=await env.bundles.create(record.id, has_secrets=bool(record.secret_env)),
+        bundle=await env.bundles.create(record.id, has_secrets=bool(list_secret_names(record))),
         runtime=with_cgroup_driver(env, get_runtime(env, record.runtime), record.host_config),
         log_path=Path(record.log_path) if record.log_path else None,
         tty=config.Tty,

@@ -19,7 +19,8 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     layers, base first. `endpoints` and `ports` belong to the last sandbox; before the first start,
     `endpoints` equals `requested_endpoints`. `restart_count` counts restarts by policy. `health` is
     None without a health check, and is written to disk when its status changes. `secret_env` maps
-    the name of each secret variable to the host file with its value.
+    the name of each secret variable to the host file with its value, and `secret_env_files` the
+    name of each line of a secret to that file of variables.
 
     `owner` is the container's stack; None in the record of a release without owners. The networks
     of a container with `is_confined` are checked at each start: see `confinement`. If that has
@@ -51,6 +52,7 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     runtime: str = ""
     health: HealthState | None = None
     secret_env: dict[str, str] = field(default_factory=dict)
+    secret_env_files: dict[str, str] = field(default_factory=dict)
     owner: str | None = None
     is_confined: bool = False
     requested_network_mode: str = ""

@@ -6,10 +6,16 @@ reads them again, so a restarted daemon needs nothing else.
 
 from __future__ import annotations
 
+from api.env_files import parse_env_secret
 from api.errors import Conflict, InvalidArgument, NotFound
 from api.secret_variables import to_variable_value
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
+
+
+def list_secret_names(record: ContainerRecord) -> list[str]:
+    """Return the names of a container's secret variables."""
+    return [*record.secret_env_files, *record.secret_env]
 
 
 async def read_secret_env(env: ContainersEnv, record: ContainerRecord) -> list[str]:
@@ -17,16 +23,25 @@ async def read_secret_env(env: ContainersEnv, record: ContainerRecord) -> list[s
 
     Errors:  InvalidArgument for content that cannot be a variable; Conflict if a file is gone.
     """
-    if not record.secret_env:
+    paths = [*{*record.secret_env.values(), *record.secret_env_files.values()}]
+    if not paths:
         return []
     try:
-        contents = await env.files.read_files([*record.secret_env.values()])
+        contents = dict(zip(paths, await env.files.read_files(paths), strict=True))
     except NotFound as error:
         raise Conflict(
             "the container's task has ended, so its secrets are deleted: the service starts new "
             "tasks itself, and `docker service update --force` replaces those that run"
         ) from error
-    return [_format_variable(*pair) for pair in zip(record.secret_env, contents, strict=True)]
+    files = {path: parse_env_secret(contents[path]) for path in {*record.secret_env_files.values()}}
+    return [
+        *(
+            f"{n}={files[path][n]}"
+            for n, path in record.secret_env_files.items()
+            if n in files[path]
+        ),
+        *(_format_variable(name, contents[path]) for name, path in record.secret_env.items()),
+    ]
 
 
 def _format_variable(name: str, content: bytes) -> str:

@@ -7,6 +7,7 @@ import shlex
 from api.errors import Conflict, InvalidArgument
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
+from engine.containers.secret_env import list_secret_names
 from engine.core.containers.container_state import NotRunning, Status
 from engine.core.containers.process_table import ProcessTable, check_ps_arguments, select_processes
 from engine.core.containers.secret_env import check_process_table
@@ -28,7 +29,7 @@ async def top(env: ContainersEnv, ref: str, ps_arguments: str) -> ProcessTable:
     pids = await env.processes.list_pids(record.state.pid)
     table = select_processes(await env.processes.run_ps(arguments), pids)
     if arguments != [DEFAULT_PS_ARGUMENTS]:
-        check_process_table(table, record.secret_env)
+        check_process_table(table, list_secret_names(record))
     publish_event(env, record, "top")
     return table
 

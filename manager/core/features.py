@@ -171,6 +171,7 @@ FEATURES: Final = (
     Feature(name="HTTP routes", schema=3, label="skep.http"),
     Feature(name="ACME settings", schema=3, label="skep.acme", spec_types=(SwarmSpec,)),
     Feature(name="secret variables", schema=3, label="skep.secrets.env"),
+    Feature(name="secrets as files of variables", schema=4, label="skep.secrets.env-file"),
     Feature(
         name="secrets from Vault",
         schema=3,

@@ -97,6 +97,7 @@ class FakeExecutor:
         container: TaskContainer,
         files: Sequence[TaskFileMount],
         secret_env: Mapping[str, str] | None = None,
+        secret_env_files: Mapping[str, str] | None = None,
     ) -> str:
         """Create a fake container."""
         self.containers[container.name] = FakeContainer(

@@ -9,7 +9,7 @@ from typing import Final
 
 from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
-from api.wire_version import VERSION, supported_version
+from api.wire_version import supported_version
 from manager.core.allocator.addresses import describe_remedy, list_ipv4_capacities
 from manager.core.allocator.allocation import holds_addresses
 from manager.core.objects.network import Network
@@ -64,7 +64,7 @@ def _check_old_nodes(view: View, ingress: Network) -> Iterator[Finding]:
         for node in view.nodes.scan()
         if is_up(node)
         and node.description.Engine.EngineVersion
-        and supported_version(node.description) < VERSION
+        and supported_version(node.description) == 1
     ]
     if names:
         message = (

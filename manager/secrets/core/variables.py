@@ -7,20 +7,25 @@ from collections.abc import Sequence
 from typing import Final
 
 from api.cluster_errors import InvalidSpec
+from api.env_files import TOTAL_LIMIT_BYTES, parse_env_secret
 from api.errors import InvalidArgument
 from api.secret_variables import (
+    FILES_LABEL,
     PREFIX,
+    find_env_files,
+    find_source,
     find_sources,
     list_sources,
+    parse_env_files,
     parse_variables,
     to_variable_value,
 )
+from api.types.objects import Driver
 from api.types.services import ServiceSpec
 from manager.core.store.transaction import Transaction
 
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,254}")
-# With the usual stack size, the kernel allows 2 MiB for all arguments and variables of a process.
-_TOTAL_LIMIT_BYTES: Final = 1 << 20
+_MAX_ENV_FILES: Final = 20
 _MAX_QUOTED_LENGTH: Final = 100
 _MAX_LISTED_TARGETS: Final = 10
 
@@ -42,11 +47,11 @@ def _find_faults(spec: ServiceSpec) -> dict[tuple[str, str], str]:
     """Return the faults of a service's variables, by name and target."""
     targets = parse_variables(spec.Labels)
     container = spec.TaskTemplate.ContainerSpec
-    if not targets or container is None:
+    if container is None:
         return {}
     sources = find_sources(spec.TaskTemplate, spec.Labels)
     plain_names = {variable.partition("=")[0] for variable in container.Env}
-    faults = {}
+    faults = _find_file_faults(spec)
     for name, target in targets.items():
         if not _NAME.fullmatch(name):
             faults[name, target] = (
@@ -61,6 +66,17 @@ def _find_faults(spec: ServiceSpec) -> dict[tuple[str, str], str]:
         elif name not in sources:
             faults[name, target] = f"label {PREFIX}{name}: {_explain_unknown_target(spec, target)}"
     return faults
+
+
+def _find_file_faults(spec: ServiceSpec) -> dict[tuple[str, str], str]:
+    targets = parse_env_files(spec.Labels)
+    if len(targets) > _MAX_ENV_FILES:
+        return {(FILES_LABEL, ""): f"label {FILES_LABEL}: name at most {_MAX_ENV_FILES} targets"}
+    return {
+        (FILES_LABEL, target): f"label {FILES_LABEL}: {_explain_unknown_target(spec, target)}"
+        for target in targets
+        if find_source(spec.TaskTemplate, target) is None
+    }
 
 
 def check_variable_values(tx: Transaction, spec: ServiceSpec) -> None:
@@ -81,11 +97,28 @@ def check_variable_values(tx: Transaction, spec: ServiceSpec) -> None:
                 f"service {spec.Name}: {error.message}; encode it, or let the service read the file"
             ) from None
         total_bytes += len(name) + len(stored.spec.Data)
-        if total_bytes > _TOTAL_LIMIT_BYTES:
+        _check_total(spec, total_bytes)
+    for source in find_env_files(spec.TaskTemplate, spec.Labels):
+        stored = tx.secrets.get(source.id) or tx.configs.get(source.id)
+        if not stored or not stored.spec.Data or (stored.spec.Templating or Driver("")).Name:
+            continue
+        try:
+            variables = parse_env_secret(stored.spec.Data)
+        except InvalidArgument as error:
             raise InvalidSpec(
-                f"the secret variables of service {spec.Name} exceed {_TOTAL_LIMIT_BYTES} bytes in "
-                "all: let the service read the larger ones from their files"
-            )
+                f"the content of {source.kind} {source.name} cannot be the variables of service "
+                f"{spec.Name}: {error.message}"
+            ) from None
+        total_bytes += sum(len(f"{name}={value}".encode()) for name, value in variables.items())
+        _check_total(spec, total_bytes)
+
+
+def _check_total(spec: ServiceSpec, total_bytes: int) -> None:
+    if total_bytes > TOTAL_LIMIT_BYTES:
+        raise InvalidSpec(
+            f"the secret variables of service {spec.Name} exceed {TOTAL_LIMIT_BYTES} bytes in "
+            "all: let the service read the larger ones from their files"
+        )
 
 
 def _explain_unknown_target(spec: ServiceSpec, target: str) -> str:

@@ -32,7 +32,7 @@ _HARMLESS_NAMES: Final = {
     "max-failed-checks max-failed-connections max-latency min-requests notify.format on-fail "
     "replicas resume smoke steps sticky strategy warm-up",
     "schedule.": "missed overlap timezone",
-    "secrets.": "change-mode change-signal env.NAME",
+    "secrets.": "change-mode change-signal env.NAME env-file",
     "vault.": "field grace interval mode param.NAME path role template",
 }
 HARMLESS_LABELS: Final = frozenset(

@@ -18,7 +18,7 @@ from api.change_mode import (
 )
 from api.cluster_errors import InvalidSpec
 from api.errors import InvalidArgument
-from api.secret_variables import VariableSource, find_sources, list_sources
+from api.secret_variables import VariableSource, list_sources, list_variable_sources
 from api.signals import parse_signal
 from api.types.services import ServiceSpec
 from manager.core.store.transaction import Transaction
@@ -106,7 +106,7 @@ def check_variable_templates(tx: Transaction, spec: ServiceSpec) -> None:
 
 
 def _list_variable_sources(spec: ServiceSpec) -> list[VariableSource]:
-    return [*dict.fromkeys(find_sources(spec.TaskTemplate, spec.Labels).values())]
+    return list_variable_sources(spec.TaskTemplate, spec.Labels)
 
 
 def _quote(text: str) -> str:
