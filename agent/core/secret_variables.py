@@ -18,7 +18,7 @@ def find_env_file_targets(task: AssignedTask, files: Sequence[TaskFile]) -> dict
     variables override both.
     """
     contents = {file.target: file.content for file in files}
-    targets = {}
+    targets: dict[str, str] = {}
     for source in find_env_files(task.Spec, task.ServiceLabels):
         try:
             targets |= dict.fromkeys(parse_env_secret(contents[source.path]), source.path)

@@ -17,7 +17,7 @@ from client.command import Command
 from client.commands.rollout_watch import add_wait_flags, is_waiting, watch_rollback
 from client.commands.stack_secrets import add_secret_flags
 from client.connection.api_client import ApiClient, api_path, connect
-from client.connection.compatibility import CLUSTER_PATH, is_withheld
+from client.connection.compatibility import is_withheld, require_newer_manager
 from client.core.spec_changes import describe_changes
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, format_items, print_listing
@@ -104,8 +104,7 @@ def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
 def _roll_back(args: argparse.Namespace) -> int:
     api = connect(args)
     path = api_path("services", args.service, "revisions", args.to)
-    if args.restore_secrets is False:  # a manager of release 0.3.0 lacks this route, and the flag
-        api.call("GET", CLUSTER_PATH)
+    require_newer_manager(api, ["--keep-secrets"] if args.restore_secrets is False else [])
     query = {} if args.restore_secrets is None else {"restoreSecrets": int(args.restore_secrets)}
     for warning in api.post(path, ServiceUpdateResponse, query=query).Warnings or ():
         print_warning(warning)

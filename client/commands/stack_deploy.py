@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
 from api.errors import InvalidArgument, SkepError
-from api.types.hazards import Hazard
 from api.types.stacks import (
     DEFAULT_DEADLINE_NS,
     DeployState,
@@ -38,9 +37,11 @@ from client.commands.stack_hotfix import (
 from client.commands.stack_notes import add_commit_flag, add_message_flag, with_notes
 from client.commands.stack_secrets import (
     add_secret_flags,
+    add_values_flag,
     check_keeps_secrets,
     check_plan_keeps_secrets,
     fetch_rollback_plan,
+    with_hidden_values,
 )
 from client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
 from client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
@@ -51,6 +52,9 @@ from client.output.formats import add_format_flags, print_object
 from client.output.hazards import merge_hazards, print_hazards
 from client.output.terminal import print_error, print_lines, print_warning, print_warnings
 from client.waiting import is_transient, parse_seconds
+
+if TYPE_CHECKING:
+    from client.compose.load import LoadedStack
 
 _NEWER_FLAGS = ("message", "commit", "replace", "skip_canary")
 
@@ -81,6 +85,7 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
         "newest, and another keeps its own)",
     )
     add_secret_flags(parser)
+    add_values_flag(parser)
     add_hotfix_flags(parser)
 
 
@@ -105,12 +110,13 @@ def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _build_request(
     api: ApiClient, args: argparse.Namespace
-) -> tuple[StackDeployRequest, Sequence[Hazard]]:
-    """Return the request for the files, and the hazards that only the client can see."""
+) -> tuple[StackDeployRequest, LoadedStack]:
+    """Return the request for the files, and their reading, with the hazards that it has found."""
     from client.commands.stack_images import get_image, pin_images  # noqa: PLC0415 - slow to import
+    from client.compose.secret_commands import run_secret_commands  # noqa: PLC0415 - the same
 
     loaded = load_from_arguments(args, partial(fetch_settings, api, args.defaults))
-    stack = loaded.spec
+    stack = run_secret_commands(loaded.spec, loaded.commands, print_error)
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
     pinned, denied = pin_images(
@@ -124,7 +130,7 @@ def _build_request(
         RestoreSecrets=args.restore_secrets,
         DeniedServices=denied,
     )
-    return replace(request, Project=loaded.project), loaded.hazards
+    return replace(request, Project=loaded.project), loaded
 
 
 def _advise_on_auth(args: argparse.Namespace, image: str) -> str:
@@ -148,14 +154,15 @@ def _add_plan_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _plan(args: argparse.Namespace) -> int:
     api = connect(args)
-    request, hazards = _build_request(api, args)
+    request, loaded = _build_request(api, args)
     request = with_hotfix_flags(request, args)
     require_newer_manager(api, _list_newer_flags(args))
     plan = api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
     plan = allow_waiting(plan, args)
     if args.restore_secrets is False:
         check_plan_keeps_secrets(plan)
-    plan = replace(plan, Hazards=merge_hazards(plan.Hazards, hazards))
+    plan = replace(plan, Hazards=merge_hazards(plan.Hazards, loaded.hazards))
+    plan = with_hidden_values(plan, args, loaded)
     print_hazards(plan.Hazards)
     for warning in plan.Warnings:
         print_warning(warning)
@@ -180,10 +187,10 @@ def _deploy(args: argparse.Namespace) -> int:
     if args.plan == "":  # an unset variable must not skip the check
         raise UsageError("--plan needs the id that `skep stack plan -q` prints")
     api = connect(args)
-    request, hazards = _build_request(api, args)
+    request, loaded = _build_request(api, args)
     request = replace(request, Deadline=round(args.deadline * 1e9), PlanID=args.plan or "")
     request = with_hotfix_flags(with_notes(request, args), args)
-    return _start(api, args, request.Spec.Name, "deploy", request, hazards=hazards)
+    return _start(api, args, request.Spec.Name, "deploy", request, loaded=loaded)
 
 
 def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
@@ -195,6 +202,7 @@ def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
         "--dry-run", action="store_true", help="show the hazards and changes, and change nothing"
     )
     add_secret_flags(parser)
+    add_values_flag(parser)
     _add_progress_arguments(parser)
 
 
@@ -209,7 +217,7 @@ def _roll_back(args: argparse.Namespace) -> int:
 
 
 def _plan_rollback(args: argparse.Namespace, request: StackRollbackRequest) -> int:
-    plan = fetch_rollback_plan(connect(args), args.stack, request)
+    plan = with_hidden_values(fetch_rollback_plan(connect(args), args.stack, request), args)
     print_hazards(plan.Hazards)
     print_warnings(plan.Warnings)
     print_object(args, plan, [] if args.quiet else format_rollback_plan(plan))
@@ -227,7 +235,7 @@ def _start(
     verb: str,
     body: object,
     *,
-    hazards: Sequence[Hazard] = (),
+    loaded: LoadedStack | None = None,
 ) -> int:
     """Start a deploy or a rollback, show its changes, and wait for its result."""
     _check_reachable(api, stack)
@@ -247,7 +255,8 @@ def _start(
         return ExitCode.UNKNOWN
     if isinstance(response, ExitCode):
         return response
-    response = replace(response, Hazards=merge_hazards(response.Hazards, hazards))
+    hazards = merge_hazards(response.Hazards, loaded.hazards if loaded else ())
+    response = with_hidden_values(replace(response, Hazards=hazards), args, loaded)
     print_hazards(response.Hazards)
     for warning in response.Warnings:
         print_warning(warning)

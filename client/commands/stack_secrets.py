@@ -1,12 +1,27 @@
-"""The flags that decide whether a deploy or a rollback returns secrets to earlier values."""
+"""The flags for credentials in a deploy or a rollback: which go back, and which are printed."""
 
 from __future__ import annotations
 
 import argparse
+from typing import TYPE_CHECKING, TypeVar
+
+from msgspec.structs import replace
 
 from api.errors import SkepError
-from api.types.stacks import StackDeployRequest, StackPlan, StackRollbackPlan
+from api.types.stacks import (
+    StackDefaults,
+    StackDeployRequest,
+    StackDeployResponse,
+    StackPlan,
+    StackRollbackPlan,
+)
+from client.compose.core.private_values import hide_values
 from client.connection.api_client import ApiClient, api_path
+
+if TYPE_CHECKING:
+    from client.compose.load import LoadedStack
+
+_Result = TypeVar("_Result", StackPlan, StackRollbackPlan, StackDeployResponse)
 
 
 def add_secret_flags(parser: argparse.ArgumentParser) -> None:
@@ -19,6 +34,24 @@ def add_secret_flags(parser: argparse.ArgumentParser) -> None:
         group.add_argument(
             flag, dest="restore_secrets", action="store_const", const=value, help=text
         )
+
+
+def add_values_flag(parser: argparse.ArgumentParser) -> None:
+    """Add --show-values."""
+    parser.add_argument(
+        "--show-values",
+        action="store_true",
+        help="also print the values that may come from .env or env_file, but none of secrets",
+    )
+
+
+def with_hidden_values(
+    result: _Result, args: argparse.Namespace, loaded: LoadedStack | None = None
+) -> _Result:
+    """Return a result for printing. Scripts for stacks of release 0.3.0 may read their values."""
+    if args.show_values or result.Defaults in (None, StackDefaults.V0_3):
+        return result
+    return replace(result, Changes=hide_values(result.Changes, loaded.private if loaded else None))
 
 
 def fetch_rollback_plan(api: ApiClient, stack: str, request: object) -> StackRollbackPlan:

@@ -11,7 +11,7 @@ import os
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -22,9 +22,11 @@ from api.types.projects import StackProject
 from api.types.stacks import StackDefaults, StackSettings, StackSpec
 from client.compose.core.binds import BindPlacer, iterate_local_binds
 from client.compose.core.dialects import is_written_for_swarm
+from client.compose.core.env_secrets import SecretCommand, attach_env_secrets, list_secret_commands
 from client.compose.core.interpolation import overlay
 from client.compose.core.merge import remove_duplicates
 from client.compose.core.namespace import Namespace
+from client.compose.core.private_values import PrivateValues
 from client.compose.core.report import ComposeRequired, Dialect, InvalidValue, Location, Report
 from client.compose.core.stack_spec import convert_stack, iterate_file_users, select_profiles
 from client.compose.core.support import report_unsupported
@@ -51,12 +53,15 @@ class LoadedStack:
     """A stack's spec, and the warnings about its files: `FILE:LINE: KEY: text`.
 
     project: what the stack must remember of this reading; None with the defaults 0.3.0.
+    commands: those that supply secrets, by name. They have not run, so these secrets are empty.
     """
 
     spec: StackSpec
     warnings: tuple[str, ...]
     hazards: tuple[Hazard, ...] = ()
     project: StackProject | None = None
+    commands: Mapping[str, SecretCommand] = field(default_factory=dict)
+    private: PrivateValues = field(default_factory=PrivateValues)
 
 
 def load_stack(
@@ -176,6 +181,7 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
     model = project.load(paths, scope, _COMMAND_LINE)
     profiles = request.profiles or _split(scope.variables.get("COMPOSE_PROFILES", ""), ",")
     _warn_of_unknown_profiles(model, request.profiles, report)
+    attach_env_secrets(model, report)
     model, inactive = select_profiles(model, profiles)
     if report.is_compose:
         project.resolve_environments(model, scope)
@@ -200,7 +206,10 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         msgspec.json.encode((spec, stored))
     except UnicodeEncodeError:
         raise ComposeError("a variable or a path that the files use is not valid UTF-8") from None
-    return LoadedStack(spec, report.warnings, tuple(report.hazards), stored)
+    commands = list_secret_commands(namespace)
+    return LoadedStack(
+        spec, report.warnings, tuple(report.hazards), stored, commands, report.private
+    )
 
 
 def _find_project(request: _Request, report: Report) -> tuple[list[str], Scope]:

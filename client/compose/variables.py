@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from client.compose.core.env_files import parse_dotenv, parse_raw
+from client.compose.core.env_secrets import split_secrets
 from client.compose.core.interpolation import overlay
 from client.compose.core.merge import merge_as_compose
 from client.compose.core.report import CHARACTERS_PER_VALUE, Location, Report
@@ -29,6 +30,8 @@ def load_variables(
     for path in paths:
         text = _read(path, referrer, files, report)
         loaded |= parse_dotenv(text, files.describe(path), overlay(base, loaded), report)
+    report.private.names.update(loaded)
+    report.private.values.update(loaded.values())
     return overlay(base, loaded)
 
 
@@ -48,7 +51,11 @@ def resolve_environment(
     visible = overlay(variables, own) if report.is_compose else variables
     for key, files_key in (("environment", "env_file"), ("labels", "label_file")):
         if files_key in service:
-            loaded = _load_service_files(resolved.pop(files_key), visible, files, report)
+            secrets, entries = split_secrets(resolved.pop(files_key), report)
+            if secrets:
+                resolved[files_key] = secrets
+            loaded = _load_service_files(entries, visible, files, report)
+            report.private.names.update(loaded if key == "environment" else ())
             resolved[key] = merge_as_compose(loaded, service.get(key, Dictionary(service.location)))
     if "environment" in resolved:
         environment = resolved["environment"] = resolved["environment"].copy()

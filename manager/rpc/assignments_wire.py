@@ -21,7 +21,6 @@ from protos.skep.v1.dispatcher_pb2 import (
 # A soft limit: a message may exceed it by its last item, which is at most 1.5 MB.
 _MESSAGE_LIMIT_BYTES = 1_000_000
 # Far more than a task status needs, and far below the size limit of a store transaction.
-_PLAIN_TASKS_VERSION = 2  # from this version on, nodes read tasks without a wrapper
 _STATUS_LIMIT_BYTES = 256 << 10
 _ENCODER = msgspec.msgpack.Encoder()
 _STATUS_DECODER = msgspec.msgpack.Decoder(TaskStatus)
@@ -50,7 +49,7 @@ def change_to_wire(
             message, size_bytes = AssignmentsMessage(complete=is_complete), 0
         data = _ENCODER.encode(item)
         size_bytes += len(data)
-        if node_version >= _PLAIN_TASKS_VERSION and type(item) is AssignedTask:
+        if node_version >= VERSION and type(item) is AssignedTask:
             message.tasks.append(data)
             continue
         assignment = message.set.add()

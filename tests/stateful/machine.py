@@ -316,6 +316,19 @@ class ClusterMachine(RuleBasedStateMachine):
     def roll_back_stack(self, pause_s: float) -> None:
         self._start_stack_change(self.stack.roll_back(), pause_s)
 
+    @precondition(lambda self: self.stack.key)
+    @rule(pick=picks, crashing=st.sampled_from(["", "", "web"]), pause_s=pauses)
+    def deploy_old_checkout(self, pick: int, crashing: str, pause_s: float) -> None:
+        self.create_missing_references()
+        release = stacks.build_release(self.cluster, "plain", "api", next(self.numbers), crashing)
+        self._start_stack_change(self.stack.deploy(self.stack.with_old_key(release, pick)), pause_s)
+
+    @precondition(lambda self: self.stack.key)
+    @rule(pause_s=pauses)
+    def rotate_stack_key(self, pause_s: float) -> None:
+        self.attempt(self.stack.rotate(next(self.numbers)), NotFound)
+        self.cluster.wait(pause_s)
+
     def _start_stack_change(self, operation: Coroutine[Any, Any, None], pause_s: float) -> None:
         if self.attempt(operation, StackRefused, DeployInProgress, NotFound):
             for service in self.stack.services:
@@ -583,6 +596,7 @@ class ClusterMachine(RuleBasedStateMachine):
         generated.check_no_early_renewal(self.cluster)
         synced.check_pairs_match(self.cluster)
         self.stack.check_ends_whole()
+        self.stack.check_keeps_rotations()
         self.versions.check()
         self._check_rotations_last()
         self._check_jobs_stay_completed()

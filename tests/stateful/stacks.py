@@ -17,8 +17,11 @@ from api.types.stacks import (
     StackRollbackRequest,
     StackSpec,
 )
+from manager.cluster.secrets import SECRET
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision
+from manager.secrets.core.references import without_versions
+from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import deploy_stack, roll_back_stack
 from tests.stateful import invariants
 from tests.stateful.cluster import Cluster
@@ -63,6 +66,8 @@ class StackModel:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._expected: _Expectation | None = None
+        self._keys: set[int] = set()
+        self._min_key = 0
 
     @property
     def services(self) -> list[Service]:
@@ -77,17 +82,38 @@ class StackModel:
         latest = self._latest
         return latest is not None and not latest.state.is_final
 
+    @property
+    def key(self) -> int:
+        """The current value of the stack's secret; 0 if there is none."""
+        current = self._cluster.view.secrets.find(name=_KEY)
+        return 0 if current is None else int(current.spec.Data)
+
+    def with_old_key(self, spec: StackSpec, pick: int) -> StackSpec:
+        """Return a release as an old checkout has it: with a key that was replaced, if any was."""
+        old_keys = sorted(key for key in self._keys if key < self.key)
+        data = b"%d" % old_keys[pick % len(old_keys)] if old_keys else spec.Secrets[0].Data
+        return replace(spec, Secrets=[SecretSpec(Name=_KEY, Data=data)])
+
+    async def rotate(self, key: int) -> None:
+        self._expected = None
+        await rotate_secret_or_config(self._cluster.env, SECRET, _KEY, b"%d" % key, SYSTEM)
+        self._min_key = key
+
     async def deploy(self, spec: StackSpec) -> None:
-        before, key = self._read_release(), int(spec.Secrets[0].Data)
+        before, key, floor = self._read_release(), int(spec.Secrets[0].Data), self._find_floor()
         request = StackDeployRequest(Spec=spec, Prune=True, Deadline=60 * 10**9)
         response = await deploy_stack(self._cluster.env, request, SYSTEM)
+        self._min_key = floor
+        key = max(key, self.key)
         after = {s.Name: (invariants.image_of(s.TaskTemplate), key) for s in spec.Services}
         self._expected = _Expectation(response.Revision, before, after)
 
     async def roll_back(self) -> None:
-        before = self._read_release()
+        before, floor = self._read_release(), self._find_floor()
         request = StackRollbackRequest(Deadline=60 * 10**9)
         response = await roll_back_stack(self._cluster.env, _STACK, request, SYSTEM)
+        if not response.IsAborted:
+            self._min_key = floor
         if not response.IsAborted and not response.IsUnchanged:
             pruned = {change.Name for change in response.Changes if change.Action == "remove"}
             after = {name: v for name, v in self._read_release().items() if name not in pruned}
@@ -113,6 +139,23 @@ class StackModel:
         is_deployed = latest.state is DeployState.DEPLOYED
         assert self._read_release() == (expected.after if is_deployed else expected.before)
 
+    def check_keeps_rotations(self) -> None:
+        """Check that no deploy or rollback has undone a rotation that came before it."""
+        if not self.key:
+            self._keys, self._min_key = set(), 0
+        assert self.key >= self._min_key, "a rotation was undone"
+        self._keys |= {self.key} - {0}
+
+    def _find_floor(self) -> int:
+        """Return the current key, unless its rotation has failed in every service."""
+        view, keys = self._cluster.view, []
+        for service in self.services:
+            is_paused = service.update_status and service.update_status.State == "paused"
+            specs = filter(None, (service.spec, is_paused and service.previous_spec))
+            values = (content_values(view, spec.TaskTemplate).get(_KEY) for spec in specs)
+            keys.append(min(filter(None, values), default=0))
+        return max(keys, default=0) or self.key
+
     def check_at_rest(self) -> None:
         """Check that the deploy has ended or is paused, and that revisions have their keys."""
         latest, view = self._latest, self._cluster.view
@@ -121,12 +164,13 @@ class StackModel:
             assert all(content.id in view.secrets for content in revision.snapshot.contents)
 
     def _read_release(self) -> Release:
-        """Return the stack's release; for a service in a rollout, that of its stable side."""
-        view = self._cluster.view
-        templates = {
-            s.spec.Name: invariants.stable_template(view, s) or s.spec.TaskTemplate
-            for s in self.services
-        }
+        """Return the stack's release; in a rollout of new code, that of the stable side."""
+        view, templates = self._cluster.view, {}
+        for service in self.services:
+            own = service.spec.TaskTemplate
+            stable = invariants.stable_template(view, service) or own
+            is_rotation = without_versions(stable) == without_versions(own)
+            templates[service.spec.Name] = own if is_rotation else stable
         return {
             name: (invariants.image_of(template), content_values(view, template).get(_KEY))
             for name, template in templates.items()

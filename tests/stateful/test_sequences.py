@@ -48,6 +48,25 @@ def test_stack_whose_canary_is_aborted_under_a_new_leader_ends_whole() -> None:
         state.teardown()
 
 
+def test_rotation_outlasts_a_rollback_an_old_checkout_and_a_failed_deploy() -> None:
+    state = ClusterMachine()
+    try:
+        for _ in range(2):
+            state.deploy_stack("plain", "api", crashing="", pause_s=60)
+            state.check_all()
+        state.rotate_stack_key(pause_s=60)
+        key = state.stack.key
+        state.roll_back_stack(pause_s=60)
+        for crashing in ("", "web"):
+            state.check_all()
+            state.deploy_old_checkout(0, crashing, pause_s=200)
+
+        states = [revision.state for revision in state.cluster.view.stack_revisions]
+        assert (sorted(states), state.stack.key) == (["deployed"] * 4 + ["rolled_back"], key)
+    finally:
+        state.teardown()
+
+
 def test_autoscaled_count_outlasts_a_deploy_a_leader_change_and_an_abort() -> None:
     state = ClusterMachine()
     try:

@@ -12,6 +12,7 @@ from enum import StrEnum, auto
 from typing import Final, NamedTuple
 
 from api.types.hazards import Hazard, HazardKind
+from client.compose.core.private_values import PrivateValues
 from client.compose.errors import ComposeError
 
 MAX_VALUES: Final = 200_000
@@ -65,6 +66,7 @@ class Report:
         self.is_compose = dialect is Dialect.COMPOSE
         self.acts_as_compose = acts_as_compose
         self.hazards: list[Hazard] = []
+        self.private = PrivateValues()
         self._is_pinned = is_pinned
         self._warnings: dict[tuple[str, int, str, str], str] = {}
         self._errors: dict[tuple[str, int, str, str], str] = {}

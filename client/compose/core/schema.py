@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from client.compose.core import readers as r
+from client.compose.core.env_secrets import read_secret_command
 from client.compose.core.service_schema import LABELS, read_service
 from client.compose.core.support import compose_only, ignored, refused, selects_compose
 from client.compose.core.values import Value
@@ -90,7 +91,9 @@ read_document: Final = r.section_of(
         "services": r.dictionary_of(read_service),
         "networks": r.dictionary_of(r.section_of(_NETWORK)),
         "volumes": r.dictionary_of(r.section_of(_OBJECT | _DRIVER)),
-        "secrets": r.dictionary_of(r.section_of(_OBJECT | _CONTENT | _DRIVER)),
+        "secrets": r.dictionary_of(
+            r.section_of(_OBJECT | _CONTENT | _DRIVER | {"command": read_secret_command})
+        ),
         "configs": r.dictionary_of(
             r.section_of(_OBJECT | _CONTENT | {"content": compose_only(r.read_text)})
         ),

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from client.compose.core import readers as r
 from client.compose.core.commands import read_command, read_health_test
+from client.compose.core.env_secrets import secret_or
 from client.compose.core.host_access import DEVICE_REQUESTS, read_device, read_gpus, read_namespace
 from client.compose.core.mounts import read_mount, read_tmpfs
 from client.compose.core.ports import read_ports
@@ -216,7 +217,7 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "dns_search": r.one_or_list_of(r.read_text),
     "entrypoint": read_command,
     "env_file": r.one_or_list_of(
-        r.short_or_long(r.shorthand_for("path", r.read_path), compose_only(_ENV_FILE))
+        secret_or(r.short_or_long(r.shorthand_for("path", r.read_path), compose_only(_ENV_FILE)))
     ),
     "environment": r.assignments(None),
     "extra_hosts": _read_extra_hosts,

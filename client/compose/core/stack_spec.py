@@ -19,7 +19,7 @@ from client.compose.core.report import Report
 from client.compose.core.service_spec import convert_service, get_attachments
 from client.compose.core.values import Dictionary, Section
 
-_SOURCES: Final = ("file", "environment", "content", "driver")
+_SOURCES: Final = ("file", "environment", "content", "driver", "command")
 
 
 def select_profiles(model: Section, profiles: Collection[str]) -> tuple[Section, set[str]]:

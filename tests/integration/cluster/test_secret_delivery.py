@@ -92,6 +92,48 @@ def test_variable_of_the_manual_reaches_a_service_and_a_stack(swarm: Cluster) ->
         assert run_in_task(manager, service, "sh", "-c", 'printf %s. "$DB_PASSWORD"') == expected
 
 
+def test_lines_of_a_secret_are_variables_and_no_plan_prints_a_value(swarm: Cluster) -> None:
+    manager, home, value = swarm[0], shell.home(swarm[0]), f"planted-{secrets.token_hex(8)}"
+    quick = """environment: {OWN: own, PLAIN: "${PLAIN}"}
+    stop_signal: KILL
+    deploy: {update_config: {monitor: 1ms}, rollback_config: {monitor: 1ms}}
+    env_file:"""
+    (home / "file.yaml").write_text(example("secrets.md", "env-stack", {"env_file:": quick}))
+    command = {"env_file:": quick, "sops -d production.enc.env": "cat production.env"}
+    (home / "command.yaml").write_text(example("secrets.md", "command-stack", command))
+    (home / "production.env").write_text(f"\ufeffexport A='{value}\r\n1'\r\nOWN=lost\r\n")
+    deploy = f"echo PLAIN={value}-$V > .env; skep stack deploy --resolve-image never env -c"
+
+    def read_variables() -> str:
+        wait_for_tasks(manager, "env_app", 1)
+        script = 'echo "$A $OWN $PLAIN"; grep -ac "A=$A" /proc/1/environ'
+        return run_in_task(manager, "env_app", "sh", "-c", script).replace(value, "V")
+
+    output = shell.run(manager, f"V=1; {deploy} file.yaml")
+    assert read_variables() == "V\n1 own V-1\n2\n"
+
+    output += shell.run(manager, f"echo A={value}-2 | skep secret rotate env_settings -")
+    output += shell.run(manager, f"V=2; {deploy} command.yaml")
+    assert read_variables() == "V-2 own V-2\n1\n"
+
+    output += shell.run(manager, "skep stack rollback env --dry-run; skep stack rollback env")
+    assert read_variables() == "V-2 own V-1\n1\n"
+
+    output += shell.run(manager, f"echo {value} | skep secret rotate env_settings -", exit_code=1)
+    assert value not in output
+    for text in (
+        "Running cat for secret env_settings",
+        "the file's value is outdated and is not deployed",
+        "Env.PLAIN: (hidden) -> (hidden)",
+        "A rollback would return to revision 1 of stack env.",
+        "line 1: expected NAME=value",
+    ):
+        assert text in output
+    container = find_container(swarm, "env_app")
+    assert f"A={value}" not in manager.docker("inspect", "env_app", container, check=False).stdout
+    manager.docker("stack", "rm", "env")
+
+
 def test_value_reaches_processes_only_and_survives_a_daemon_crash(swarm: Cluster) -> None:
     manager, host, value = swarm[0], swarm[1], f"planted-{secrets.token_hex(8)}"
     manager.docker("secret", "create", "token", "-", stdin=value.encode())

@@ -47,10 +47,11 @@ STACK = """
 x-common: &common
   image: IMAGE
   secrets: [plain, template, generated, synced, leased, plugin]
-  healthcheck: {test: 'echo "$$PLAIN $$LEASED"', interval: 2s}
+  healthcheck: {test: 'echo "$$PLAIN $$LEASED $$LINE $$FIELD $$password"', interval: 2s}
 services:
   restarted:
     <<: *common
+    env_file: [{secret: lines}, {secret: fields}, {secret: lease}]
     deploy:
       mode: global
       update_config: {parallelism: 0, monitor: 1ms}
@@ -73,6 +74,9 @@ secrets:
   synced: {driver: vault, driver_opts: {path: secret/data/shop/db, field: password, interval: 1s}}
   leased: {driver: vault, driver_opts: {mode: leased, path: database/creds/shop, field: password}}
   plugin: {driver: DRIVER}
+  lines: {command: cat lines}
+  fields: {driver: vault, driver_opts: {path: secret/data/shop/env, interval: 1s}}
+  lease: {driver: vault, driver_opts: {mode: leased, path: database/creds/shop}}
 """
 
 
@@ -225,6 +229,12 @@ def test_no_value_reaches_a_disk_log_event_answer_or_error(servers):
             wait_until(lambda s=service: all(has_value(host, s) for host in hosts), target, 90)
             wait_for_tasks(manager, f"shop_{service}", 3)
 
+    def has_variables(host):
+        container = host.docker("ps", "-qf", "name=shop_restarted").stdout.strip()
+        script = 'test "$password" = "$LEASED" && printf %s "$LINE $FIELD"'
+        output = output_or_error(host, "exec", container, "sh", "-c", script)
+        return output == f"{PLANTED}-line {PLANTED}-field-2"
+
     # Locked managers, and a signed image.
     manager.docker("swarm", "update", "--autolock")
     for host in hosts[:2]:
@@ -241,6 +251,8 @@ def test_no_value_reaches_a_disk_log_event_answer_or_error(servers):
 
     # Every source of a value, as a file, in a template and as a variable.
     vault.write("secret/data/shop/db", data={"password": f"{PLANTED}-vault-1", "other": PLANTED})
+    vault.write("secret/data/shop/env", data={"FIELD": f"{PLANTED}-field-1"})
+    case.write("lines", f"LINE={PLANTED}-line")
     case.write("plain", f"{PLANTED}-1")
     case.write("template", PLANTED + ' {{secret "leased"}} {{secret "generated"}}')
     case.write("shop.yml", STACK.replace("IMAGE", image).replace("DRIVER", DRIVER))
@@ -255,12 +267,16 @@ def test_no_value_reaches_a_disk_log_event_answer_or_error(servers):
     case.run("skep secret rotate -d shop_generated; skep secret rotate shop_leased")
     vault.write("secret/data/shop/db", data={"password": f"{PLANTED}-vault-2"})
     wait_for_value("synced", f"{PLANTED}-vault-2")
+    vault.write("secret/data/shop/env", data={"FIELD": f"{PLANTED}-field-2"})
+    wait_until(lambda: all(map(has_variables, hosts)), "the new variables", 90)
+    wait_for_tasks(manager, "shop_restarted", 3)
     case.learn_values()
 
     # Errors that involve a value.
     case.write("binary", f"{PLANTED}\0")
     case.write("broken", f"{{{{ {PLANTED} }}}}")
     case.run("skep secret rotate shop_plain binary", exit_code=1)
+    case.run("skep secret rotate shop_lines plain", exit_code=1)
     case.run("skep secret rotate shop_synced plain", exit_code=1)
     case.run("skep secret rotate shop_template broken", exit_code=1)
     case.run("docker secret create shop_plain plain", exit_code=1)

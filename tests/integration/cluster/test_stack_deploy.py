@@ -150,7 +150,7 @@ def test_manual_and_a_broken_release_whose_leader_dies(swarm: Cluster, follower:
     assert "    | refused key ***\n" in output
     wait_for_managers(follower, MANAGERS)
     wait_until(lambda: list_images(follower) == ["blog:1"] * 3, "the old tasks", 60)
-    wait_until(lambda: fetch_key(follower) == "first", "the old key", 60)
+    wait_until(lambda: fetch_key(follower) == "second", "the rotated key", 60)
 
     assert follower.docker("stack", "ls", "--format", "{{.Name}}").stdout == "blog\n"
     follower.docker("stack", "rm", "blog")
@@ -173,6 +173,9 @@ def test_stack_of_docker_is_taken_over_and_images_are_pinned_alike(follower: Hos
     assert ("gets no new digest" in warnings, "only --with-registry-auth" in warnings) == (
         True,
     ) * 2
+    anonymous = shell.run(follower, "sed s/10.77/10.78/ idle.yml | skep stack plan -c - other")
+    assert f"Remedy: run `docker login {REGISTRY}`, and deploy with --with-registry" in anonymous
+    assert "Hazard (registry)" not in warnings  # the nodes have the login of the first deploy
     output = shell.run(follower, plan, exit_code=7)
     assert f"    Image: {REGISTRY}/blog:latest@sha256:" in output
     shell.run(follower, f"skep stack deploy --detach=false {arguments}")

@@ -53,6 +53,7 @@ def test_task_labels_are_replaced_and_other_labels_are_kept() -> None:
         ({"team": "a"}, 1),
         ({LABEL: "HUP"}, 2),
         ({"skep.secrets.env.A": "key"}, 2),
+        ({"skep.secrets.env-file": "key"}, 3),
         ({"skep.secrets.owner": "stored by release 0.2"}, 1),
         ({WIRE_VERSION_LABEL: "2"}, 2),
         ({WIRE_VERSION_LABEL: "two"}, 1),

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
-from api.errors import NotFound
+from api.errors import InvalidArgument, NotFound
 from api.types.configs import ConfigSpec
 from api.types.containers import Mount
 from api.types.secrets import SecretSpec
@@ -362,3 +362,34 @@ def test_missing_login_is_a_hazard_unless_an_earlier_deploy_has_sent_one(shop: S
     remedy = "run `docker login registry.example.com`, and deploy with --with-registry-auth"
     assert (hazard.Kind, hazard.Remedy) == ("registry", remedy)
     assert shop.plan(private, DeniedServices=["shop_web"]).Hazards == []
+
+
+def test_invalid_file_of_variables_is_refused_before_any_task_stops(shop: Shop) -> None:
+    web = service("web", secrets=KEY, labels={"skep.secrets.env-file": "shop_key"})
+    shop.deploy(stack(web, key=b"A=1"))
+    tasks, invalid = live_tasks(shop.view, shop.get("web")), b"A=2\nhunter2"
+
+    with pytest.raises(InvalidArgument, match=r"service shop_web: line 2: expected NAME=value$"):
+        shop.start(stack(web, key=invalid))
+    with pytest.raises(InvalidArgument, match=r"service shop_web: line 2: expected NAME=value$"):
+        shop.call(rotate_secret_or_config(shop.env, SECRET, "shop_key", invalid, SYSTEM))
+
+    assert (live_tasks(shop.view, shop.get("web")), shop.secrets) == (tasks, {b"A=1": True})
+
+
+def test_file_of_variables_needs_a_secret_of_the_service(shop: Shop) -> None:
+    web = service("web", secrets=KEY, labels={"skep.secrets.env-file": "shop_key,other"})
+
+    [error] = shop.plan(stack(web, key=b"A=1")).Errors
+
+    assert "is not the target of a secret or config of the service" in error
+
+
+def test_new_file_of_variables_replaces_tasks_despite_a_change_mode(shop: Shop) -> None:
+    labels = {"skep.secrets.env-file": "shop_key", "skep.secrets.change-mode": "none"}
+    web = service("web", secrets=KEY, labels=labels)
+    shop.deploy(stack(web, key=b"A=1"))
+
+    tasks = shop.plan(stack(web, key=b"A=2")).Changes[-1].Tasks
+
+    assert (tasks.Replaced, tasks.Reloaded) == (2, 0)
