@@ -304,6 +304,9 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "FileTarget": classify("Name UID GID"),
         "SecretReference": classify("SecretID SecretName"),
     },
+    "api.types.service_volumes": {
+        "ServiceVolume": classify("Name Target Placement Home Nodes"),
+    },
     "api.types.services": {
         "UpdateConfig": classify("FailureAction Order"),
         "UpdateStatus": classify("State StartedAt CompletedAt", Message=MESSAGE),

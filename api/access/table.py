@@ -82,6 +82,7 @@ SKEP_OPERATIONS: Final = (
     Operation("ContainerPortForward", "POST /containers/{id:path}/port-forward", "exec", "container", ANY_NODE, HIJACK, reach=TARGET),
 
     Operation("ServiceLogLines", "GET /services/{id}/log-lines", "logs", "service", MANAGER, STREAM, reach=TARGET),
+    Operation("ServiceVolumeList", "GET /services/{id}/volumes", "inspect", "service", MANAGER, reach=TARGET),
     Operation("RevisionList", "GET /services/{id}/revisions", "inspect", "service", MANAGER, reach=TARGET),
     Operation("ServiceDiff", "GET /services/{id}/diff", "inspect", "service", MANAGER, reach=TARGET),
     Operation("RevisionRollback", "POST /services/{id}/revisions/{number}", "update", "service", LEADER, reach=TARGET),

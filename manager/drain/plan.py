@@ -104,7 +104,8 @@ def _choose_action(
         return DrainAction.STOP, "" if task.slot else "its service is global"
     if not successor.node_id:
         has_claim = bool(pin_to_claim(outcome.view, successor).node_id)
-        return DrainAction.WAIT if has_claim else DrainAction.NO_NODE, successor.status.Err
+        reason = successor.status.Err.partition(": use `")[0]  # the hazard has the remedies
+        return DrainAction.WAIT if has_claim else DrainAction.NO_NODE, reason
     if stop.was_replaced:
         return DrainAction.START_FIRST, ""
     needs_label = is_withheld(view, DRAIN_ORDER)
@@ -137,8 +138,8 @@ def _describe_downtime(move: DrainMove) -> tuple[str, str]:
     if move.Action == DrainAction.WAIT:
         return (
             f"will be down{when}: it {move.Reason}",
-            f"afterwards run `skep node activate {move.From}`, or copy the data to another node "
-            "and run `skep claim move`",
+            f"afterwards run `skep node activate {move.From}`; or copy the data to NODE, and run "
+            "`skep claim move CLAIM NODE` for its claims in `skep claim ls`",
         )
     if move.Action == DrainAction.NO_NODE:
         return (

@@ -66,6 +66,7 @@ from tests.stateful import (
     versions,
 )
 from tests.stateful.cluster import NODES, Cluster
+from tests.stateful.drain_plans import check_drain_plan
 from tests.stateful.specs import (
     CONTENTS,
     KINDS,
@@ -493,8 +494,9 @@ class ClusterMachine(RuleBasedStateMachine):
         pause_s=pauses,
     )
     def drain(self, node_ids: list[str], deadline_s: int, pause_s: float) -> None:
+        request = DrainRequest(Deadline=deadline_s * 10**9)
+        check_drain_plan(self.cluster, node_ids, request)
         for node_id in node_ids:
-            request = DrainRequest(Deadline=deadline_s * 10**9)
             self.cluster.call(drain_node(self.cluster.env, node_id, request))
         self.cluster.wait(pause_s)
 

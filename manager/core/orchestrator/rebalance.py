@@ -20,7 +20,7 @@ from manager.core.orchestrator.view import is_schedulable
 from manager.core.scheduler.constraint import get_node_label
 from manager.core.scheduler.requirements import list_spread_labels
 from manager.drain.core.lifecycle import is_moving_tasks
-from manager.inventory.core.mounts import list_data_volumes
+from manager.inventory.core.mounts import has_data_on_node
 
 LABEL = "skep.rebalance"
 AUTO = "auto"
@@ -107,8 +107,7 @@ def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
     )
     sources = sorted(tasks_by_node, key=lambda node_id: (-len(tasks_by_node[node_id]), node_id))
     for source in sources:
-        # A move would leave the task's data behind.
-        if any(map(list_data_volumes, tasks_by_node[source])):
+        if any(map(has_data_on_node, tasks_by_node[source])):
             continue
         for target in targets:
             if len(tasks_by_node[source]) - len(tasks_by_node.get(target, ())) < 2:

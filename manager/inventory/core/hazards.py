@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 from api.types.hazards import Hazard, HazardKind
@@ -46,6 +46,15 @@ def list_risks(state: View | Transaction, services: Sequence[Service]) -> list[H
     """Return only the hazards that a later drain, failure or deploy would turn into harm."""
     risks = filter(None, (_describe_risk(state, service) for service in services))
     return [*_iter_splits(state, services), *risks]
+
+
+def list_service_hazards(state: View | Transaction, service: Service) -> list[Hazard]:
+    """Return the hazards of one service's volumes, with those of sharing them."""
+    names = {mount.name for mount in list_exposed_mounts(state, service)}
+    sharing = {other.id: other for name in sorted(names) for other in state.services.by(mount=name)}
+    splits = _iter_splits(state, sharing.values(), names)
+    own = find_left_data(state, service) or _describe_risk(state, service)
+    return [*filter(None, [own]), *splits]
 
 
 def foresee_moves(state: View | Transaction, placed: Iterable[Task]) -> Iterator[Hazard]:
@@ -93,11 +102,13 @@ def foresee_idle_moves(state: View | Transaction, ended: Iterable[Task]) -> Iter
 
 def find_left_data(state: View | Transaction, service: Service) -> Hazard | None:
     """Return a hazard if a running task's slot has data on another node that nothing uses."""
-    if not list_exposed_volumes(state, service):
+    names = list_exposed_volumes(state, service)
+    if not names:
         return None
+    is_per_slot = names != list_exposed_volumes(state, service, 2)
     running = (task for task in state.tasks.by(service=service.id) if is_live(task))
     for task in sorted((task for task in running if task.running_ns), key=lambda task: task.slot):
-        for name in list_exposed_volumes(state, service, task.api_slot):
+        for name in list_exposed_volumes(state, service, task.api_slot) if is_per_slot else names:
             left = [
                 get_node_name(state, copy.node_id)
                 for copy in list_own_copies(state, service, task.slot, name)
@@ -158,14 +169,19 @@ def _describe_risk(state: View | Transaction, service: Service) -> Hazard | None
     return build_hazard(state, service, message)
 
 
-def _iter_splits(state: View | Transaction, services: Iterable[Service]) -> Iterator[Hazard]:
-    """Yield a hazard for each volume that several services mount, unless they stay on one node."""
+def _iter_splits(
+    state: View | Transaction, services: Iterable[Service], names: Collection[str] | None = None
+) -> Iterator[Hazard]:
+    """Yield a hazard for each volume that several services mount, unless they stay on one node.
+
+    names:  the volumes to look at; by default all.
+    """
     users: dict[str, dict[str, Service]] = {}
     writers: dict[str, Service] = {}
     for service in services:
         for mount in list_exposed_mounts(state, service):
             users.setdefault(mount.name, {})[service.spec.Name] = service
-            if mount.is_writable:
+            if mount.is_writable and (names is None or mount.name in names):
                 writers.setdefault(mount.name, service)
     for name, writer in writers.items():
         sharing = users[name]

@@ -7,6 +7,7 @@ from msgspec import Struct
 from api.container_templates import TemplateContext, expand_container
 from api.errors import SkepError
 from api.templates.limits import Budget
+from api.types.claims import VolumeUse, get_volume_use
 from api.types.container_spec import ContainerSpec
 from api.types.containers import Mount
 from api.types.node_volumes import VolumeStorage, classify_storage
@@ -24,6 +25,7 @@ class VolumeMount(Struct, frozen=True):
     target: str
     is_writable: bool
     storage: VolumeStorage
+    is_cache: bool
 
 
 def has_named_volumes(template: TaskSpec) -> bool:
@@ -52,6 +54,12 @@ def list_data_volumes(task: Task) -> list[str]:
     return [*dict.fromkeys(names)]
 
 
+def has_data_on_node(task: Task) -> bool:
+    """Return whether a move could lose some of a task's data. A cache does not count."""
+    mounts = list_task_mounts(task)
+    return any(m.is_writable and m.storage in _STORAGES_ON_NODES and not m.is_cache for m in mounts)
+
+
 def _list_mounts(
     template: TaskSpec, service_id: str, service_name: str, labels: dict[str, str], slot: int
 ) -> list[VolumeMount]:
@@ -60,7 +68,7 @@ def _list_mounts(
     mounts = [] if container is None else filter(_is_named_volume, container.Mounts)
     named = ((_expand(m.Source or "", service_id, service_name, labels, slot), m) for m in mounts)
     return [
-        VolumeMount(name, mount.Target, not mount.ReadOnly, _get_storage(mount))
+        VolumeMount(name, mount.Target, not mount.ReadOnly, _get_storage(mount), _is_cache(mount))
         for name, mount in named
         if name
     ]
@@ -89,7 +97,13 @@ def _is_named_volume(mount: Mount) -> bool:
     return mount.Type == "volume" and bool(mount.Source)
 
 
+def _is_cache(mount: Mount) -> bool:
+    return get_volume_use(mount) is VolumeUse.CACHE
+
+
 def _get_storage(mount: Mount) -> VolumeStorage:
+    if get_volume_use(mount) is VolumeUse.REMOTE:
+        return VolumeStorage.SHARED
     driver = mount.VolumeOptions.DriverConfig if mount.VolumeOptions else None
     if not driver:
         return VolumeStorage.LOCAL

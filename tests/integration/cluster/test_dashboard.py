@@ -388,9 +388,17 @@ def test_more_tabs_than_http_connections_each_have_one_stream(page: Page, manage
 
 
 def test_node_is_drained_and_activated(page: Page, manager: Host) -> None:
+    mount, pin = "--mount=src=rows,dst=/rows", "--constraint=node.hostname==host1"
+    create_service(manager, "store", mount, pin, *SLEEPER)
+    wait_for_tasks(manager, "store", 1)
+    page.goto("services/store")
+    expect(card(page, "Volumes").get_by_role("row").last).to_contain_text("rows/rowsnonehost1")
     page.goto("nodes/host1")
 
     button(page, "Drain").click()
+    dialog = page.get_by_role("dialog")
+    expect(dialog).to_contain_text("Service store: store.1 will be down")
+    expect(dialog.get_by_role("row").filter(has_text="store.1")).to_contain_text("finds no node")
     page.get_by_label("Deadline in minutes").fill("0")
     confirm(page, "Drain", "skep node drain host1 --deadline 0m")
     expect(card(page, "Drain")).to_be_visible()
@@ -399,6 +407,7 @@ def test_node_is_drained_and_activated(page: Page, manager: Host) -> None:
     button(page, "Activate").click()
     confirm(page, "Activate", "skep node activate host1")
     assert manager.get("/nodes/host1")["Spec"]["Availability"] == "active"
+    manager.docker("service", "rm", "store")
 
 
 def test_viewer_is_offered_no_action_and_is_refused(log_in, manager: Host) -> None:

@@ -157,6 +157,22 @@ export interface DiscreteGenericResource {
   Value?: number;
 }
 
+export interface DrainMove {
+  Step: number;
+  ID: string;
+  Name: string;
+  From: string;
+  To: string;
+  Action: string;
+  Reason: string;
+  IsForced: boolean;
+}
+
+export interface DrainPlan {
+  Hazards: Array<Hazard>;
+  Moves: Array<DrainMove>;
+}
+
 export interface DrainStatus {
   State?: string;
   Message?: string;
@@ -743,6 +759,21 @@ export interface ServiceSummary {
   RolloutState: string;
   IsHalted: boolean;
   UpdatedAt: string;
+}
+
+export interface ServiceVolume {
+  Name: string;
+  Target: string;
+  IsReadOnly: boolean;
+  Placement: string;
+  Home: string;
+  Nodes: Array<string>;
+  NodeCount: number;
+}
+
+export interface ServiceVolumes {
+  Volumes: Array<ServiceVolume>;
+  Hazards: Array<Hazard>;
 }
 
 export interface SideSeries {

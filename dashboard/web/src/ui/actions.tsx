@@ -2,6 +2,7 @@
 
 import type { ComponentChildren, VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import type { Hazard } from "~/api/types";
 import { capitalize } from "~/core/format";
 import { refreshAll } from "~/state/query";
 import { Store, useStore } from "~/state/store";
@@ -30,7 +31,7 @@ interface DialogProps {
   command: string;
   confirm: string;
   isDangerous?: boolean;
-  run: () => Promise<{ Warnings?: string[] | null }>;
+  run: () => Promise<{ Warnings?: string[] | null; Hazards?: Hazard[] }>;
   /** The message after a success. Without one, the dialog stays open for its next step. */
   done?: string;
   children: ComponentChildren;
@@ -59,9 +60,11 @@ export function ActionDialog(props: DialogProps) {
     setBusy(true);
     setProblem("");
     try {
-      const { Warnings } = await props.run();
+      const { Warnings, Hazards } = await props.run();
       if (!props.done) return;
       showToast("good", props.done);
+      for (const hazard of Hazards ?? [])
+        showToast("warning", `${hazard.Object}: ${hazard.Message}`);
       for (const warning of Warnings ?? []) showToast("warning", warning);
       close();
     } catch (error) {

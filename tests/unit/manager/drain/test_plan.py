@@ -5,11 +5,14 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from api.access.principal import SYSTEM
 from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.nodes import DrainRequest
+from api.types.stacks import StackDeployRequest, StackSpec
 from manager.access.core.view import ScopedView
 from manager.drain.operations import drain_node, inspect_drain
 from manager.drain.plan import build_plan
+from manager.stacks.deploy import deploy_stack
 from tests.stateful.cluster import Cluster
 from tests.unit.manager.core.orchestrator.world import GLOBAL, job, replicas, spec
 from tests.unit.manager.inventory.world import create, get_nodes, with_placement, with_volume
@@ -111,6 +114,24 @@ def test_hazards_of_data_come_before_waits_and_missing_nodes(cluster) -> None:
     ]
     assert hazards[1].Message.startswith("b.1 will be down: it waits for the volume b on host-w1")
     assert drain(cluster, "w1").WaitingServices == []
+
+
+def test_services_with_a_home_are_stopped_and_named_as_waiting(cluster) -> None:
+    services = [with_volume("shop_db"), with_volume("shop_worker")]
+    request = StackDeployRequest(Spec=StackSpec(Name="shop", Services=services))
+    cluster.call(deploy_stack(cluster.env, request, SYSTEM))
+    cluster.wait(30)
+    home = get_nodes(cluster, "shop_db")[1]
+
+    result = plan(cluster, home)
+    status = drain(cluster, home)
+
+    assert [(move.Action, move.IsForced) for move in result.Moves] == [("wait", False)] * 2
+    assert (result.Hazards[0].Kind, result.Hazards[0].Message) == (
+        "downtime",
+        f"shop_db.1 will be down: it waits for the volume data on host-{home}, which is drained",
+    )
+    assert (status.State, status.WaitingServices) == ("complete", ["shop_db", "shop_worker"])
 
 
 def test_job_may_finish_and_its_next_run_leaves_its_data(cluster) -> None:

@@ -10,6 +10,8 @@ from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.containers import VolumeDriverConfig, VolumeOptions
 from api.types.services import UpdateConfig
 from api.types.stacks import NAMESPACE_LABEL, StackDeployRequest, StackRollbackRequest, StackSpec
+from manager.claims.adopt import adopt
+from manager.inventory.services import describe_volumes
 from manager.overview.core.overview import Observations, build_overview
 from manager.stacks.deploy import deploy_stack, plan_stack, roll_back_stack
 from tests.stateful.specs import with_container
@@ -74,6 +76,7 @@ def test_volume_without_a_home_is_a_hazard_and_no_problem(cluster) -> None:
         with_placement(DB, Constraints=["node.id==w2"]),
         with_volume("shop_db", ReadOnly=True),
         with_volume("shop_db", VolumeOptions=NFS),
+        with_volume("shop_db", VolumeOptions=VolumeOptions(Labels={"skep.volume": "cache"})),
         with_volume("shop_db", source="scratch-{{.Task.ID}}"),
     ],
 )
@@ -81,6 +84,27 @@ def test_volume_that_cannot_be_left_behind_is_no_hazard(cluster, service) -> Non
     create_as_docker(cluster, service)
 
     assert (plan(cluster, service), get_overview(cluster).Hazards) == ([], [])
+
+
+def test_adoption_ends_the_hazard_and_shows_the_home(cluster) -> None:
+    create_as_docker(cluster, DB)
+    before = describe_volumes(cluster.view, cluster.services[0])
+
+    cluster.call(adopt(cluster.env, "shop_db"))
+
+    after = describe_volumes(cluster.view, cluster.services[0])
+    volumes = [(v.Name, v.Placement, v.Home, v.Nodes) for v in (*before.Volumes, *after.Volumes)]
+    assert volumes == [("data", "none", "", ["host-w1"]), ("data", "home", "host-w1", ["host-w1"])]
+    assert (len(before.Hazards), after.Hazards, plan(cluster, DB)) == (1, [], [])
+
+
+def test_new_stack_has_no_hazard_because_its_volumes_get_homes(cluster) -> None:
+    services = [DB, with_volume("shop_worker")]
+
+    hazards = plan(cluster, *services)
+    deploy(cluster, *services)
+
+    assert (hazards, get_overview(cluster).Hazards) == ([], [])
 
 
 def test_volume_that_its_node_reports_as_shared_is_no_hazard(cluster) -> None:
@@ -162,6 +186,9 @@ def test_services_that_share_a_volume_on_different_nodes_are_named(cluster) -> N
         "shop_backup, shop_db share the volume data, but run on host-w1, host-w2: each node has "
         "its own copy"
     )
+    assert describe_volumes(cluster.view, cluster.services[0]).Hazards == [
+        plan(cluster, *services)[0]
+    ]
 
 
 def test_services_that_share_a_volume_on_their_only_node_are_no_hazard(cluster) -> None:

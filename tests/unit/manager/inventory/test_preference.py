@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from api.types.cluster_networks import EndpointSpec, PortConfig
+from api.types.containers import VolumeOptions
 from api.types.tasks import PlacementPreference, SpreadOver
 from tests.stateful.cluster import NODES
 from tests.stateful.specs import with_container
@@ -128,12 +129,16 @@ def test_task_does_not_wait_for_a_node_that_stays_away(cluster) -> None:
     assert get_nodes(cluster) == {1: "w1"}
 
 
-def test_rebalancing_moves_no_task_off_its_volume(cluster) -> None:
+@pytest.mark.parametrize(
+    ("labels", "nodes"), [({}, {"w1"}), ({"skep.volume": "cache"}, {"w1", "w2"})]
+)
+def test_rebalancing_moves_a_task_only_off_a_cache(cluster, labels, nodes) -> None:
     for node_id in ("w2", "w3"):
         change_node(cluster, node_id, Availability="pause")
-    create(cluster, replace(with_volume(count=3), Labels={"skep.rebalance": "auto"}))
+    service = with_volume(count=3, VolumeOptions=VolumeOptions(Labels=labels))
+    create(cluster, replace(service, Labels={"skep.rebalance": "auto"}))
 
     change_node(cluster, "w2", Availability="active")
     cluster.wait(60)
 
-    assert set(get_nodes(cluster).values()) == {"w1"}
+    assert set(get_nodes(cluster).values()) == nodes

@@ -56,6 +56,7 @@ function Drain({ node }: { node: NodeSummary }) {
     Started: drain.StartedAt && <RelativeTime time={drain.StartedAt} />,
     Deadline: !drain.EndedAt && drain.Deadline && <RelativeTime time={drain.Deadline} />,
     "Stopped by the deadline": drain.ForcedTasks?.join(", "),
+    "Down until the node returns": drain.WaitingServices?.join(", "),
   };
   return (
     <Card title="Drain" tools={<Badge state={drain.State} />}>

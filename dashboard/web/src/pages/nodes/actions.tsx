@@ -5,6 +5,7 @@ import { updateSpec } from "~/api/update";
 import { sh } from "~/core/shell";
 import { path } from "~/core/url";
 import { ActionButton, ActionDialog } from "~/ui/actions";
+import { DrainPlanView } from "./DrainPlan";
 
 export function NodeActions({ node }: { node: NodeSummary }) {
   return (
@@ -43,13 +44,14 @@ function ActivateDialog({ node: { ID, Name } }: { node: NodeSummary }) {
 
 function DrainDialog({ node: { ID, Name } }: { node: NodeSummary }) {
   const [minutes, setMinutes] = useState("5");
+  const deadlineNs = Math.round(Number(minutes) * 60e9);
   return (
     <ActionDialog
       title={`Drain ${Name}?`}
       command={sh`skep node drain ${Name} --deadline ${minutes}m`}
       confirm="Drain"
       isDangerous
-      run={() => post(path`/nodes/${ID}/drain`, { Deadline: Number(minutes) * 60e9 })}
+      run={() => post(path`/nodes/${ID}/drain`, { Deadline: deadlineNs })}
       done={`Draining ${Name}`}
     >
       <p>Its tasks move to other nodes. Tasks that are left at the deadline are stopped.</p>
@@ -63,6 +65,7 @@ function DrainDialog({ node: { ID, Name } }: { node: NodeSummary }) {
           onInput={(event) => setMinutes(event.currentTarget.value)}
         />
       </label>
+      <DrainPlanView nodeId={ID} deadlineNs={deadlineNs} />
     </ActionDialog>
   );
 }

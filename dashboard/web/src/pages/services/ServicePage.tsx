@@ -18,6 +18,7 @@ import { ServiceBadge } from "~/widgets/ServiceList";
 import { TaskList } from "~/widgets/TaskList";
 import { ServiceActions } from "./actions";
 import { ServiceRevisions } from "./ServiceRevisions";
+import { ServiceVolumesCard } from "./ServiceVolumes";
 
 export function ServicePage({ name, tab }: { name: string; tab: string }) {
   useEvents({ service: [name] });
@@ -39,6 +40,7 @@ function ServiceView({ service, tab }: { service: ServiceSummary; tab: string })
       {may("list task", Stack) && (
         <TaskList filters={{ service: ID }} isDown={RunningTasks === 0} />
       )}
+      <ServiceVolumesCard serviceId={ID} />
       <Settings service={service} />
     </>
   );

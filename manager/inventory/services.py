@@ -1,0 +1,67 @@
+"""Describe a service's named volumes for its page in the dashboard."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from api.types.node_volumes import VolumeStorage
+from api.types.service_volumes import ServiceVolume, ServiceVolumes, VolumePlacement
+from manager.claims.core.homes import get_service_user, has_home, list_followed_claims
+from manager.claims.core.placement import get_hostname
+from manager.cluster.env import ClusterEnv
+from manager.cluster.services.refs import resolve_service
+from manager.core.objects.service import Service
+from manager.core.orchestrator.replicated import get_replicas
+from manager.core.store.query import View
+from manager.inventory.core.exposure import get_node_name
+from manager.inventory.core.hazards import list_service_hazards
+from manager.inventory.core.locations import locate_volume
+from manager.inventory.core.mounts import VolumeMount, list_service_mounts
+
+_MAX_SLOTS: Final = 20
+_MAX_NODES: Final = 5
+
+
+async def list_service_volumes(env: ClusterEnv, ref: str) -> ServiceVolumes:
+    """Return a service's named volumes and their hazards. Errors: NoSuchService, AmbiguousRef."""
+    view = env.store.view()
+    return await asyncio.to_thread(describe_volumes, view, resolve_service(view.services, ref))
+
+
+def describe_volumes(view: View, service: Service) -> ServiceVolumes:
+    """Return the volumes of a service's first slots, each once, and their hazards."""
+    slots: dict[VolumeMount, int] = {}
+    for slot in range(1, min(max(get_replicas(service.spec), 1), _MAX_SLOTS) + 1):
+        for mount in list_service_mounts(service, slot):
+            slots.setdefault(mount, slot)
+    return ServiceVolumes(
+        Volumes=[_describe_volume(view, service, slot, mount) for mount, slot in slots.items()],
+        Hazards=list_service_hazards(view, service),
+    )
+
+
+def _describe_volume(view: View, service: Service, slot: int, mount: VolumeMount) -> ServiceVolume:
+    copies = locate_volume(view, mount.name, view.tasks.by(service=service.id))
+    user = get_service_user(view, service)
+    claims = [] if user is None else list_followed_claims(view, user.in_slot(slot))
+    claim = next((claim for claim in claims if mount.name in claim.sources), None)
+    storages = {copy.storage for copy in copies} or {mount.storage}
+    if claim is not None:
+        placement = VolumePlacement.HOME
+    elif VolumeStorage.SHARED in (mount.storage, *storages):
+        placement = VolumePlacement.REMOTE
+    elif user is None or mount.is_cache or storages == {VolumeStorage.MEMORY}:
+        placement = VolumePlacement.PER_NODE
+    else:
+        will_have_home = has_home(view, service, mount.name, slot)
+        placement = VolumePlacement.HOME if will_have_home else VolumePlacement.NONE
+    return ServiceVolume(
+        Name=mount.name,
+        Target=mount.target,
+        IsReadOnly=not mount.is_writable,
+        Placement=placement,
+        Home="" if claim is None else get_hostname(view, claim),
+        Nodes=[get_node_name(view, copy.node_id) for copy in copies[:_MAX_NODES]],
+        NodeCount=len(copies),
+    )
