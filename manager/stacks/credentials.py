@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from api.errors import Conflict
 from api.field_changes import get_variable_name, is_password_name
+from api.secret_variables import find_env_files
 from api.types.hazards import Hazard, HazardKind
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec, UpdateState
@@ -14,6 +16,11 @@ from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.objects.stack import SavedContent, SavedService, StackRevision, StackSnapshot
 from manager.core.store.transaction import Transaction
+from manager.secrets.core.env_changes import (
+    join_variable_names,
+    list_changed_variables,
+    list_reverted_credentials,
+)
 from manager.secrets.core.history import get_current_since_ns, get_number, list_older_versions
 from manager.secrets.core.kept_versions import list_secret_references
 from manager.secrets.core.names import get_original_name
@@ -31,10 +38,15 @@ _CHANGE_ON_SERVER = "change it in the database too, as with PostgreSQL's ALTER R
 
 
 def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) -> SecretSpec:
-    """Return a file's secret, with the current value if the file has one that was rotated away."""
+    """Return a file's secret, with the current value if the file has one that was rotated away.
+
+    Errors:  Conflict if it is a new file of variables with such a value among them.
+    """
     tx, name = changeset.tx, current.spec.Name
     is_own_file = spec.Driver is None and bool(spec.Data) and changeset.owns(current.spec.Labels)
     number = find_replaced_number(tx.secrets, current, spec.Data) if is_own_file else 0
+    if is_own_file and not number and changeset.restores_secrets is not True:
+        _check_variables(changeset, current, spec.Data)
     if not number or not _keeps(changeset) or _is_taken_back(changeset, current, spec.Data):
         return spec
     if changeset.restores_secrets is None and is_undone_value(
@@ -142,7 +154,10 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
             if _has_data(service.spec) and changeset.owns(service.spec.Labels)
         ]
         holder = f"the data of {', '.join(holders)}" if holders else "a server"
-        message = f"it gets another value, and {holder} may still have the present one"
+        is_env_file = _is_env_file(tx, current) and current.spec.Data and new.spec.Data
+        names = list_changed_variables(current.spec.Data, new.spec.Data) if is_env_file else []
+        part = f" (variables: {join_variable_names(names)})" if names else ""
+        message = f"it gets another value{part}, and {holder} may still have the present one"
         remedy = f"if it is a password, {_CHANGE_ON_SERVER}"
         if changeset.restores_secrets is not False:
             remedy += ". If the deploy fails, the value goes back unless you add --keep-secrets"
@@ -190,6 +205,28 @@ def add_login_hazards(changeset: Changeset, request: StackDeployRequest) -> None
             Remedy=f"run `docker login {registry}`, and deploy with --with-registry-auth",
         )
         changeset.hazards.append(hazard)
+
+
+def _check_variables(changeset: Changeset, current: Secret, data: bytes) -> None:
+    """Refuse an old file with a new line. Neither it nor the present content is right whole."""
+    tx = changeset.tx
+    if data == current.spec.Data or not _is_env_file(tx, current):
+        return
+    older = list_older_versions(tx.secrets, current.spec.Name)
+    names = list_reverted_credentials(older, current, data)
+    if names and not any(_is_taken_back(changeset, current, v.spec.Data) for v in older):
+        raise Conflict(
+            f"its file has values that a rotation has replaced ({join_variable_names(names)}): put "
+            "the present values into the file, or add --restore-secrets to return to the old ones"
+        )
+
+
+def _is_env_file(tx: Transaction, current: Secret) -> bool:
+    return any(
+        source.name == current.spec.Name
+        for service in _list_users(tx, current)
+        for source in find_env_files(service.spec.TaskTemplate, service.spec.Labels)
+    )
 
 
 def _keeps(changeset: Changeset) -> bool:

@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.field_changes import get_variable_name, is_password_name
+from api.field_changes import get_variable_name, is_credential_name
 from api.types.stacks import FieldChange, StackChange
 
 HIDDEN: Final = "(hidden)"
@@ -18,7 +18,6 @@ _TEXT_PATH: Final = re.compile(
     r"\.(Env|Args|Command|Test|Options|DriverOpts)(\.|$)|(^|\.)Labels\.(?!com\.docker\.stack\.)"
 )
 _SETTING_PATH: Final = re.compile(r"^Labels\.skep\.(?!rollout\.(notify|webhook|prometheus)$)")
-_CREDENTIAL_NAME: Final = re.compile(r"(TOKEN|KEY|DSN|CREDENTIALS?)$", re.IGNORECASE)
 _WORD: Final = re.compile(r"[^\W_]+")
 _JSON_ESCAPE: Final = re.compile(r"\\[nrtbf]")
 _MIN_PART_LENGTH: Final = 4
@@ -59,7 +58,7 @@ def _is_private(change: FieldChange, private: PrivateValues | None) -> bool:
     name = get_variable_name(change)
     if change.New is None:  # its source is gone with it
         return bool(name or private.names)
-    if name in private.names or is_password_name(name) or _CREDENTIAL_NAME.search(name):
+    if name in private.names or is_credential_name(name):
         return True
     if change.Path.endswith(".Env") and private.names:  # a list, because a name repeats
         return True

@@ -393,3 +393,18 @@ def test_new_file_of_variables_replaces_tasks_despite_a_change_mode(shop: Shop) 
     tasks = shop.plan(stack(web, key=b"A=2")).Changes[-1].Tasks
 
     assert (tasks.Replaced, tasks.Reloaded) == (2, 0)
+
+
+def test_old_file_of_variables_with_a_new_line_does_not_undo_a_rotation(shop: Shop) -> None:
+    web = service("web", secrets=KEY, labels={"skep.secrets.env-file": "shop_key"})
+    shop.deploy(stack(web, key=b"DB_PASSWORD=leaked\nMODE=a"))
+    shop.deploy(stack(web, key=b"DB_PASSWORD=fresh\nMODE=b"))
+    old, updated = (
+        stack(web, key=b"DB_PASSWORD=%s\nMODE=a\nNEW=1" % v) for v in (b"leaked", b"fresh")
+    )
+
+    [error], [hazard] = shop.plan(old).Errors, shop.plan(updated).Hazards
+
+    assert "values that a rotation has replaced (DB_PASSWORD)" in error
+    assert "it gets another value (variables: MODE, NEW)" in hazard.Message
+    assert (shop.plan(updated).Errors, shop.plan(old, RestoreSecrets=True).Errors) == ([], [])
