@@ -104,8 +104,9 @@ export function RollBackStack({ stack, revision, deploy }: RollbackProps) {
         done={`Rolling ${stack} back`}
       >
         <p>
-          The stack's services, secrets and configs return to their earlier state, without canaries.
-          Services that were added since are removed.
+          The stack's services and configs return to their earlier state, without canaries. Services
+          that were added since are removed. Secrets go back if a deploy in progress has changed
+          them, or if the stack has the defaults 0.3.0.
         </p>
       </ActionDialog>
     </ActionButton>
