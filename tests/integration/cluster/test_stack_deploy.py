@@ -182,3 +182,35 @@ def test_stack_of_docker_is_taken_over_and_images_are_pinned_alike(follower: Hos
     history = shell.run(follower, "skep stack history idle --format '{{.State}}: {{.Summary}}'")
     assert history == "deployed: updated idle_app\ndeployed: changed by other commands\n"
     follower.docker("stack", "rm", "idle")
+
+
+MIGRATED = """
+services:
+  web:
+    image: ${IMAGE}
+    command: [sleep, 1d]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+    deploy: {update_config: {monitor: 300ms}}
+  migrate:
+    image: ${IMAGE}
+    command: [sh, -c, "exit ${EXIT}"]
+"""
+
+
+def test_missing_image_and_failed_migration_leave_the_release_running(follower: Host) -> None:
+    (shell.home(follower) / "migrated.yml").write_text(MIGRATED)
+    deploy = f"{DEPLOY} -c migrated.yml migrated"
+    shell.run(follower, f"IMAGE=blog:1 EXIT=0 {deploy}")
+    [task] = running_tasks(follower, "migrated_web")
+
+    output = shell.run(follower, f"IMAGE=127.0.0.1:1/blog EXIT=0 {deploy}", exit_code=1)
+    assert "cannot pull its image on host" in output
+
+    output = shell.run(follower, f"IMAGE=blog:2 EXIT=3 {deploy}", exit_code=1)
+    assert "Phase 2, jobs: run migrated_migrate" in output
+    assert "service migrated_migrate: a task failed: task: non-zero exit (3)" in output
+
+    assert [task["ID"]] == [task["ID"] for task in running_tasks(follower, "migrated_web")]
+    runs = follower.docker("service", "ps", "--format", "{{.Image}}", "migrated_migrate").stdout
+    assert sorted(runs.split()) == ["blog:1", "blog:2"]
+    follower.docker("stack", "rm", "migrated")

@@ -23,8 +23,8 @@ from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 V1 = ["v1", "v1"]
 
 
-@pytest.fixture
-def shop() -> Iterator[Shop]:
+@pytest.fixture(params=["start-first", "stop-first"])
+def shop(request: pytest.FixtureRequest) -> Iterator[Shop]:
     """Return a cluster in which web runs, and the job that it depends on has failed since."""
     shop = Shop()
     shop.call(create_object(shop.env, SECRET, SecretSpec(Name="token", Data=b"1")))
@@ -32,7 +32,7 @@ def shop() -> Iterator[Shop]:
         "web",
         labels={"skep.depends_on": "m:complete"},
         secrets=("token",),
-        update=UpdateConfig(Parallelism=1, Order="start-first"),
+        update=UpdateConfig(Parallelism=1, Order=request.param),
     )
     shop.deploy(stack(web, service("m", mode=job(1), restart=RestartPolicy(Condition="none"))))
     shop.update("m", with_container(shop.get("m").spec, Image=BROKEN))
