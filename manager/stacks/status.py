@@ -167,5 +167,5 @@ def to_history_entry(revision: StackRevision) -> StackHistoryEntry:
             for name, saved in revision.snapshot.services.items()
             if (container := saved.spec.TaskTemplate.ContainerSpec)
         },
-        Phase=step and step.phase,
+        Phase=None if step is None else step.phase,
     )
