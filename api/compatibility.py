@@ -364,6 +364,16 @@ CORRECTIONS: Final = (
         "is a warning of `skep status`, so `--strict` exits with 1",
     ),
     _for_all_levels(
+        "two stateful services that name one volume",
+        "may claim it on two nodes",
+        "run on one node, unless constraints keep them apart, and are moved together",
+    ),
+    _for_all_levels(
+        "the reason of a slot whose node restarts or has a full disk",
+        "says that the node is down",
+        "says that it takes no new tasks",
+    ),
+    _for_all_levels(
         "a change of autolock or of a node's role",
         "returns when it is stored",
         "returns when it has taken effect",

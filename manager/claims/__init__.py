@@ -7,7 +7,8 @@
     core/placement.py    pins a pending task to its home, and explains a wait
     core/task_mounts.py  names a task's unnamed volumes for its node
     core/overlap.py      decides whether an update may run two tasks on one volume
-    core/admission.py    checks the labels; core/hazards.py foresees data left behind
+    core/admission.py    checks the labels
+    core/hazards.py      foresees data left behind, for plans; core/warnings.py for other clients
     core/adoption.py     finds data that exists, for adopt.py and for manager/stacks/homes.py
     operations.py        lists, moves and releases claims
 

@@ -13,6 +13,7 @@ from manager.claims.core.binding import has_container, store_claim
 from manager.claims.core.homes import (
     State,
     get_service_user,
+    get_task_user,
     list_claim_services,
     list_followed_claims,
     list_task_claims,
@@ -79,7 +80,8 @@ async def move_claim(env: ClusterEnv, name: str, node_ref: str) -> None:
 
 def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> None:
     """Move claims, with the others that hold the same volumes. Errors: ClaimInUse."""
-    moved = {claim.id: claim for claim in claims}
+    # An earlier argument of the same command may have taken a claim along.
+    moved = {claim.id: claim for claim in claims if claim.node_id != node.id}
     for claim in (queue := [*moved.values()]):
         for other in (c for source in claim.sources for c in tx.claims.by(source=source)):
             # The slots of one stateful service can be moved one by one.
@@ -234,9 +236,19 @@ def _vacate(tx: Transaction, claim: Claim) -> None:
         if _follows(tx, task, claim)
     )
     for task in filter(is_member, [*_list_tasks(tx, claim), *one_offs]):
+        if has_container(task) and not _has_mounted(tx, task, claim):
+            continue
         if has_container(task) and is_up(tx.nodes.get(task.node_id)):
             raise ClaimInUse(claim)
         apply_action(tx, SetDesiredState(task.id, TaskState.SHUTDOWN))
+
+
+def _has_mounted(state: State, task: Task, claim: Claim) -> bool:
+    """Return false for the unnamed volume of an earlier spec or image, which tasks follow."""
+    if not (claim.source and claim.slot) or claim.source in (task.status.UnnamedVolumes or ()):
+        return True
+    user = get_task_user(state, task)
+    return user is not None and any(mount.source == claim.source for mount in user.mounts)
 
 
 def _list_tasks(state: State, claim: Claim) -> list[Task]:

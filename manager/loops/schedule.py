@@ -200,7 +200,11 @@ class ScheduleLoop:
         return decisions
 
     def _note_claim(self, claim: Claim) -> None:
-        """Pin the pending tasks of a slot without mounts, whose image has volumes."""
+        """Have all pinned tasks tried again, since their reasons name claims.
+
+        A slot without mounts gets its first pin here, if its image has volumes.
+        """
+        self._pins.update((id_, NO_NODE) for id_, node_id in [*self._pins.items()] if node_id)
         view = self._store.view()
         service = view.services.find(name=claim.service_name) if claim.slot else None
         for task in view.tasks.by(slot=slot_key(service.id, claim.slot)) if service else ():

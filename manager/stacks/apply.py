@@ -34,7 +34,7 @@ from manager.stacks.core.members import (
 )
 from manager.stacks.core.phases import with_single_attempts
 from manager.stacks.credentials import add_login_hazards, find_rotations, keep_credentials
-from manager.stacks.homes import settle_homes
+from manager.stacks.homes import check_new_services, settle_homes
 from manager.stacks.services import put_service, restore_service, with_newest_contents
 
 
@@ -57,6 +57,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
         services = [*request.Spec.Services, *stopped]
         request = replace(request, Spec=replace(request.Spec, Services=services))
     write_objects(changeset, request)
+    check_new_services(changeset)
     add_login_hazards(changeset, request)
     leftover_ids = [] if changeset.replaced is None else changeset.replaced.created_ids
     declared = {

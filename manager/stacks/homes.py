@@ -19,7 +19,7 @@ from manager.claims.core.adoption import (
 )
 from manager.claims.core.binding import build_claim, store_claim
 from manager.claims.core.choice import count_tasks, iter_nodes_with_room, list_suitable_nodes
-from manager.claims.core.hazards import iter_hazards
+from manager.claims.core.hazards import iter_global_hazards, iter_hazards, iter_old_node_hazards
 from manager.claims.core.homes import (
     VolumeUser,
     build_user,
@@ -30,7 +30,7 @@ from manager.claims.core.homes import (
     needs_home,
 )
 from manager.claims.core.mounts import DataKind, DataMount, describe_data
-from manager.claims.core.overlap import check_overlap, find_exclusive
+from manager.claims.core.overlap import check_overlap, find_exclusive_source
 from manager.claims.core.placement import (
     advise,
     explain_no_common_node,
@@ -74,21 +74,12 @@ def settle_homes(
         },
         is_switch=gets_homes and not had_homes,
     )
-    if had_homes and not gets_homes:
-        message = "with the defaults 0.3.0, new volumes get no home; those that have one keep it"
-        remedy = "deploy with `--defaults 0.4.0`"
-        changeset.hazards.append(
-            Hazard(
-                Kind=HazardKind.DATA.value, Object=f"stack {stack}", Message=message, Remedy=remedy
-            )
-        )
+    changeset.hazards += _iter_stack_hazards(changeset, change, specs)
     changeset.hazards += iter_hazards(tx, change.before, change.after, declared)
     planned = dict.fromkeys(stored) | change.after
     seen: set[str] = set()
     for user in filter(None, map(change.after.get, declared)):
         with changeset.attempt("service", user.name):
-            if user.name not in stored:  # an update checks this itself
-                changeset.warn("service", user.name, check_overlap(tx, user, planned))
             if gets_homes and user.name not in seen:
                 group = list_sharers(tx, user, planned)
                 seen.update(member.name for member in group)
@@ -96,6 +87,31 @@ def settle_homes(
     stopped = [*_iter_handovers(changeset, change, declared.keys(), prunes=prunes)]
     changeset.stopped_first = [spec.Name for spec in stopped]
     return stopped
+
+
+def check_new_services(changeset: Changeset) -> None:
+    """Refuse a rollout that a new service could not have. Call this after the writes."""
+    tx, gets_homes = changeset.tx, changeset.defaults is not StackDefaults.V0_3
+    for service in filter(None, map(tx.services.get, changeset.created_ids)):
+        with changeset.attempt("service", service.spec.Name):
+            user = build_user(service.spec, changeset.stack, has_homes=gets_homes)
+            changeset.warn("service", service.spec.Name, check_overlap(tx, service, user))
+
+
+def _iter_stack_hazards(
+    changeset: Changeset, change: _Change, specs: Sequence[ServiceSpec]
+) -> Iterator[Hazard]:
+    tx, stack = changeset.tx, changeset.stack
+    if changeset.defaults is not StackDefaults.V0_3:
+        yield from iter_global_hazards(tx, specs, change.after)
+        yield from iter_old_node_hazards(tx, stack, change.after)
+    elif has_homes(tx, stack):
+        yield Hazard(
+            Kind=HazardKind.DATA.value,
+            Object=f"stack {stack}",
+            Message="with the defaults 0.3.0, new volumes get no home; those that have one keep it",
+            Remedy="deploy with `--defaults 0.4.0`",
+        )
 
 
 def _settle_group(changeset: Changeset, change: _Change, group: Sequence[VolumeUser]) -> None:
@@ -200,7 +216,8 @@ def _iter_handovers(
         replicated = old and old.spec.Mode.Replicated
         if old is None or not replicated or not replicated.Replicas or name in declared:
             continue
-        source = find_exclusive(changeset.tx, old)
+        (service,) = changeset.tx.services.by(name=name)
+        source = find_exclusive_source(changeset.tx, service)
         places = {(m.source, m.target) for m in old.in_slot(1).mounts if m.source == source}
         for user in (user for user in new if user.spec.Mode.Replicated is not None):
             if not any(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
@@ -124,3 +125,57 @@ def test_slot_moves_with_its_data(swarm, manager) -> None:
 
     assert find_host(swarm, "db.1") is manager
     assert read_id(swarm, 1) == data
+
+
+def read_ids(swarm: Cluster, service: str) -> list[tuple[str, str]]:
+    """Return the node and the data of each running task of a service."""
+    read = ("sh", "-c", "until test -s /data/id; do sleep 0.1; done; cat /data/id")
+    return [
+        (host.hostname, host.docker("exec", container, *read).stdout)
+        for host in swarm
+        for container in host.docker("ps", "-q", "-f", f"name={service}\\.").stdout.split()
+    ]
+
+
+def test_project_keeps_its_data_without_labels(swarm, manager, tmp_path) -> None:
+    manager.skep("node", "activate", *(host.hostname for host in swarm))
+    for host in swarm:
+        container = host.docker("create", "db:1").stdout.strip()
+        host.docker("commit", "-c", "VOLUME /data", container, "declared:1")
+        host.docker("rm", container)
+    more = """  declared: {image: "declared:1", deploy: {update_config: {order: start-first}}}
+  unnamed: {image: "db:1", volumes: [/data]}
+  db:"""
+    project = example("stateful.md", "project").replace("  db:", more, 1)
+    # The page's reader would fail if it started before the writers.
+    project = project.replace('["uploads:/data:ro"]', '["uploads:/data:ro"]\n    command: httpd -f')
+    services = [f"shop_{name}" for name in ("db", "web", "worker", "declared", "unnamed")]
+
+    def deploy(release: int) -> list[list[tuple[str, str]]]:
+        settings = f"environment: [RELEASE={release}]"
+        text = re.sub(r"\{image:", f"{{{settings}, image:", project)
+        (tmp_path / "shop.yaml").write_text(
+            text.replace("    image:", f"    {settings}\n    image:")
+        )
+        manager.skep("stack", "deploy", "--resolve-image=never", "-c", f"{tmp_path}/shop.yaml")
+        return [read_ids(swarm, service) for service in services]
+
+    first = deploy(1)
+
+    assert first[1] == first[2] * 2
+    assert deploy(2) == first
+    assert manager.skep("run", "shop_declared", "cat", "/data/id") == first[3][0][1]
+
+
+def test_adopted_service_waits_for_its_drained_node(swarm, manager) -> None:
+    create = ("service", "create", "-q", "--name=files", "--mount=src=files,dst=/data", "db:1")
+    manager.docker(*create)
+    ((hostname, _),) = before = read_ids(swarm, "files")
+
+    assert shell.run(manager, example("stateful.md", "adopt")) == f"files stays on {hostname}\n"
+    assert "`skep claim release files`" in shell.run(manager, f"skep node drain {hostname}", 3)
+    assert "`skep claim release files`" in manager.skep("status", check=False)
+    manager.skep("node", "activate", hostname)
+
+    wait_until(lambda: get_claim(manager, "files")["State"] == "running", "the task", 60)
+    assert read_ids(swarm, "files") == before

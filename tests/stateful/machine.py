@@ -99,6 +99,7 @@ class ClusterMachine(RuleBasedStateMachine):
 
     least_values: by service and name, the oldest value of a secret or config that it may still use.
     data_nodes: by slot of a stateful service, the node that has its data.
+    volume_nodes: the same by volume of the stack.
     autoscaled: the autoscaled services, as of the last check.
     completed: by job, the slots with a completed task, and the tasks that they had at that time.
     """
@@ -110,6 +111,7 @@ class ClusterMachine(RuleBasedStateMachine):
         self.completed: dict[str, dict[int | str, set[str]]] = {}
         self.earlier_runs: set[str] = set()
         self.data_nodes: dict[str, str] = {}
+        self.volume_nodes: dict[str, str] = {}
         self.autoscaled: dict[str, Service] = {}
         self.stack = stacks.StackModel(self.cluster)
         self.versions = versions.VersionModel(self.cluster)
@@ -272,13 +274,15 @@ class ClusterMachine(RuleBasedStateMachine):
         self.attempt(remove_service(self.cluster.env, self.pick(pick).id))
         self.cluster.wait(pause_s)
 
-    @precondition(lambda self: len(self.cluster.view.claims))
+    @precondition(lambda self: any(claim.node_id for claim in self.cluster.view.claims))
     @rule(pick=picks, pause_s=pauses)
     def release_claim(self, pick: int, pause_s: float) -> None:
-        names = sorted(claim.name for claim in self.cluster.view.claims)
+        names = sorted(claim.name for claim in self.cluster.view.claims if claim.node_id)
         name = names[pick % len(names)]
         if self.attempt(release_claim(self.cluster.env, name), ClaimInUse):
             self.data_nodes.pop(name, None)
+            kept = {source for claim in self.cluster.view.claims for source in claim.sources}
+            self.volume_nodes = {v: node for v, node in self.volume_nodes.items() if v in kept}
         self.cluster.wait(pause_s)
 
     # Autoscaling
@@ -306,10 +310,15 @@ class ClusterMachine(RuleBasedStateMachine):
         second=st.sampled_from(["api", "queue"]),
         crashing=st.sampled_from(["", "", "web", "api", "queue"]),
         pause_s=pauses,
+        has_data=st.booleans(),
     )
-    def deploy_stack(self, kind: str, second: str, crashing: str, pause_s: float) -> None:
+    def deploy_stack(
+        self, kind: str, second: str, crashing: str, pause_s: float, has_data: bool = False
+    ) -> None:
         self.create_missing_references()
-        release = stacks.build_release(self.cluster, kind, second, next(self.numbers), crashing)
+        release = stacks.build_release(
+            self.cluster, kind, second, next(self.numbers), crashing, has_data=has_data
+        )
         self._start_stack_change(self.stack.deploy(release), pause_s)
 
     @precondition(lambda self: len(self.cluster.view.stack_revisions))
@@ -593,6 +602,7 @@ class ClusterMachine(RuleBasedStateMachine):
         gateway.check_routes(self.cluster)
         gateway.check_addresses(self.cluster)
         claims.check_slots_stay_with_their_data(self.cluster, self.data_nodes)
+        claims.check_volumes_stay_on_one_node(self.cluster, self.volume_nodes)
         invariants.check_drains(self.cluster)
         autoscale.check_counts(self.cluster, self.autoscaled)
         generated.check_no_early_renewal(self.cluster)

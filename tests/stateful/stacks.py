@@ -7,7 +7,9 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
+from api.types.claims import VOLUME_LABEL
 from api.types.cluster_networks import NetworkAttachmentConfig
+from api.types.containers import Mount, VolumeOptions
 from api.types.secrets import FileTarget, SecretReference, SecretSpec
 from api.types.services import ServiceSpec
 from api.types.stacks import (
@@ -25,30 +27,47 @@ from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import deploy_stack, roll_back_stack
 from tests.stateful import invariants
 from tests.stateful.cluster import Cluster
+from tests.stateful.disk import IMAGE_WITH_VOLUME
 from tests.stateful.specs import KINDS, content_values, with_container
+from tests.unit.manager.core.orchestrator.world import replicas
 
 _STACK, _KEY = "shop", "shop_key"
+_UPLOADS = Mount(
+    Type="volume",
+    Source="shop_uploads",
+    Target="/uploads",
+    VolumeOptions=VolumeOptions(Labels={VOLUME_LABEL: "shared"}),
+)
 
 Release = dict[str, tuple[str, int | None]]
 """The image of each service, and the value of its key."""
 
 
 def build_release(
-    cluster: Cluster, kind: str, second: str, number: int, crashing: str
+    cluster: Cluster, kind: str, second: str, number: int, crashing: str, *, has_data: bool = False
 ) -> StackSpec:
-    """Return a stack with new images and a new key. The tasks of `crashing` will fail."""
+    """Return a stack with new images and a new key. The tasks of `crashing` will fail.
+
+    has_data: both services share a volume, and there is a database with a volume of its image.
+    """
     cluster.crashing_images.add(f"{crashing}:{number}")
     secrets = [SecretReference(SecretName=n, File=FileTarget(Name=n)) for n in (_KEY, "password")]
 
     def build_service(name: str, spec: ServiceSpec) -> ServiceSpec:
         spec = with_container(spec, Image=f"{name}:{number}", Secrets=secrets)
+        if has_data and name != IMAGE_WITH_VOLUME:
+            spec = with_container(spec, Mounts=[*spec.TaskTemplate.ContainerSpec.Mounts, _UPLOADS])
         template = replace(spec.TaskTemplate, Networks=[NetworkAttachmentConfig(Target="front")])
         mode = "global" if spec.Mode.Global else "replicated"  # a service keeps its mode
         return replace(spec, Name=f"{_STACK}_{name}_{mode}", TaskTemplate=template)
 
+    services = [build_service("web", KINDS[kind]), build_service(second, KINDS["plain"])]
+    if has_data:
+        database = replace(KINDS["auto-rollback"], Mode=replicas(1))
+        services.append(build_service(IMAGE_WITH_VOLUME, database))
     return StackSpec(
         Name=_STACK,
-        Services=[build_service("web", KINDS[kind]), build_service(second, KINDS["plain"])],
+        Services=services,
         Secrets=[SecretSpec(Name=_KEY, Data=b"%d" % number)],
     )
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final
 
 from api.types.hazards import Hazard, HazardKind
+from api.types.services import ServiceSpec
+from manager.claims.core.choice import list_suitable_nodes
 from manager.claims.core.homes import (
     Planned,
     State,
@@ -12,13 +15,22 @@ from manager.claims.core.homes import (
     list_followed_claims,
     list_slots,
     may_have_claims,
+    needs_home,
 )
-from manager.claims.core.mounts import DataKind, DataMount, describe_data, list_mounts
+from manager.claims.core.mounts import (
+    DataKind,
+    DataMount,
+    describe_data,
+    list_data_mounts,
+    list_mounts,
+)
 from manager.claims.core.placement import get_hostname
 from manager.core.objects.claim import Claim
 from manager.core.objects.service import Service
 from manager.inventory.core.changes import find_inventory
 from manager.inventory.core.locations import has_volume
+
+_RELEASES_WITHOUT_IMAGE_VOLUMES: Final = ("0.1.", "0.2.", "0.3.")
 
 
 def iter_hazards(
@@ -36,6 +48,52 @@ def iter_hazards(
     for name in declared:
         if (new := after[name]) is not None:
             yield from _iter_missing(state, before.get(name), new)
+
+
+def iter_global_hazards(
+    state: State, specs: Iterable[ServiceSpec], users: Planned
+) -> Iterator[Hazard]:
+    """Yield a hazard for each global service that mounts a volume with a home."""
+    writers = {
+        mount.source: user.name
+        for user in filter(None, users.values())
+        for mount in user.mounts
+        if mount.kind is DataKind.VOLUME and needs_home(state, user, mount)
+    }
+    for spec in specs:
+        is_global = spec.Mode.Global is not None or spec.Mode.GlobalJob is not None
+        for mount in list_data_mounts(spec, 0) if is_global else ():
+            if mount.source in writers:
+                yield _build(
+                    spec.Name,
+                    f"it is global, so it gets the volume {mount.source} of {writers[mount.source]}"
+                    " on one node, and another, empty one on all others",
+                    "make it a replicated service, or give the volume the label skep.volume=cache",
+                )
+
+
+def iter_old_node_hazards(state: State, stack: str, users: Planned) -> Iterator[Hazard]:
+    """Yield a hazard if a service may run on a node that does not keep the volumes of images."""
+    old_ids = {
+        node.id
+        for node in state.nodes.scan()
+        if node.description.Engine.EngineVersion.startswith(_RELEASES_WITHOUT_IMAGE_VOLUMES)
+    }
+    names = {
+        node.display_name
+        for user in (users.values() if old_ids else ())
+        if user is not None and user.spec.Mode.Replicated is not None
+        for node in list_suitable_nodes(state, [user])
+        if node.id in old_ids
+    }
+    if names:
+        yield Hazard(
+            Kind=HazardKind.DATA.value,
+            Object=f"stack {stack}",
+            Message=f"an older Skep runs on {', '.join(sorted(names)[:10])}: if an image declares "
+            "a VOLUME that the file does not mount, each task there starts with an empty one",
+            Remedy="upgrade these nodes, or list the path under `volumes`",
+        )
 
 
 def _list_claims(state: State, user: VolumeUser | None) -> list[tuple[VolumeUser, Claim]]:

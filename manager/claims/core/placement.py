@@ -107,7 +107,7 @@ def advise(node: Node, claims: Sequence[Claim]) -> str:
     """Return the commands that let the tasks of these claims start again."""
     names = " ".join(claim.name for claim in claims)
     if node.spec.Availability != NodeAvailability.ACTIVE:
-        first = f"use `docker node update --availability active {node.display_name}`"
+        first = f"use `skep node activate {node.display_name}`"
     elif node.status.State != NodeState.READY:
         first = "bring the node back"
     else:

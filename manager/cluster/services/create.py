@@ -8,6 +8,7 @@ from api.access.principal import SYSTEM, Principal
 from api.ids import new_object_id
 from api.types.services import ServiceCreateResponse, ServiceSpec
 from manager.autoscale.core.count import describe_ignored_count, keep_count
+from manager.claims.core.warnings import list_create_warnings
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import (
     check_content_rights,
@@ -62,6 +63,7 @@ async def create_service(
         stored = tx.services.require(service_id).spec
         return [
             *admission_warnings,
+            *list_create_warnings(tx, tx.services.require(service_id)),
             *image.record(tx, service_id),
             *describe_ignored_count(sent, stored),
         ]

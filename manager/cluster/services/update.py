@@ -25,7 +25,8 @@ from api.types.services import (
     UpdateStatus,
 )
 from manager.autoscale.core.count import is_count_change, keep_count, resolve_count, without_count
-from manager.claims.core.overlap import check_service_overlap
+from manager.claims.core.overlap import check_overlap, with_safe_order
+from manager.claims.core.warnings import list_update_warnings
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import (
     check_content_rights,
@@ -120,6 +121,7 @@ async def update_service(
         updated = replace(updated, meta=read_meta)
         monitor = env.rollout_monitor()
         update_warnings = store_update(tx, service, updated, principal.author, monitor)
+        update_warnings += list_update_warnings(tx, service, updated)
         return [*count_warnings, *run_warnings, *update_warnings, *image.record(tx, service.id)]
 
     warnings += await env.store.update(change)
@@ -166,7 +168,7 @@ def store_update(
         *describe_expired_references(tx, stored.spec.TaskTemplate),
         *list_mount_type_warnings(tx, stored.spec.TaskTemplate),
         *admit_route_change(tx, service.spec, stored),
-        *([] if has_same_tasks(service.spec, stored.spec) else check_service_overlap(tx, stored)),
+        *([] if has_same_tasks(service.spec, stored.spec) else check_overlap(tx, stored)),
         *admit_rollout(tx, stored, previous_rollout),
         *_warn_if_blocked(tx, stored),
         *list_address_warnings(stored.spec, tx.nodes),
@@ -185,7 +187,9 @@ def check_replacement(tx: Transaction, service: Service, spec: ServiceSpec) -> l
 
 
 def _overlaps(tx: Transaction, service: Service) -> bool:
-    return has_default_order(tx, service.spec) and not explain_no_overlap(tx, service)
+    return has_default_order(tx, service.spec) and not explain_no_overlap(
+        tx, with_safe_order(tx, service)
+    )
 
 
 def _warn_if_blocked(tx: Transaction, service: Service) -> list[str]:

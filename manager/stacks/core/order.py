@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from api.types.claims import VolumeUse, get_volume_use
 from api.types.gateway import PORT_LABEL
 from api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
 from api.types.stacks import NAMESPACE_LABEL, StackDefaults
@@ -69,8 +70,10 @@ def explain_conflict(view: View | Transaction, service: Service) -> str:
     if drain_order.get_order(spec) is UpdateOrder.STOP_FIRST:
         return f"its label {drain_order.LABEL} is stop-first"
     container = spec.TaskTemplate.ContainerSpec
-    shared = _find_shared_sources(view, service) if container and container.Mounts else set()
+    shared = find_shared_sources(view, service) if container and container.Mounts else set()
     for mount in container.Mounts if container else ():
+        if get_volume_use(mount) is VolumeUse.SHARED:
+            continue
         is_volume = mount.Type.lower() == "volume"
         is_unnamed = is_volume and not mount.Source and mount.ReadOnly is not True
         is_data = (is_volume or mount.Type.lower() in ("", "bind")) and mount.Source not in shared
@@ -85,7 +88,7 @@ def has_several_replicas(spec: ServiceSpec) -> bool:
     return spec.Mode.Replicated is not None and get_replicas(spec) > 1
 
 
-def _find_shared_sources(view: View | Transaction, service: Service) -> set[str]:
+def find_shared_sources(view: View | Transaction, service: Service) -> set[str]:
     """Return the volumes that an application server and its worker write at the same time.
 
     Such a program expects other writers. A database that shares its volume, as with a backup, does

@@ -70,6 +70,8 @@ class SharedSwarm:
             shutil.rmtree(host.root / "cli", ignore_errors=True)
             host.remove_containers()
         remove_services(self._hosts)
+        for claim in manager.get("/cluster/claims"):  # a slot's may take others along
+            manager.skep("claim", "release", claim["Name"], check=False)
         for kind in ("secret", "config"):
             if ids := manager.docker(kind, "ls", "-q").stdout.split():
                 manager.docker(kind, "rm", *ids)

@@ -9,9 +9,10 @@ from agent.tasks.claimed_volumes import (
     ClaimedVolumeMissing,
     check_claimed_volumes,
     label_claimed_volumes,
+    with_image_volumes,
 )
 from api.types.assignments import AssignedTask
-from api.types.claims import CLAIMED_VOLUMES_LABEL
+from api.types.claims import CLAIMED_VOLUMES_LABEL, CLAIMS_LABEL, KEEPS_UNNAMED_LABEL
 from api.types.containers import ContainerCreateRequest, HostConfig, Mount
 from tests.fakes.executor import FakeExecutor
 
@@ -47,3 +48,38 @@ async def test_new_volume_is_labelled_only_for_a_stateful_task(claimed, expected
     await label_claimed_volumes(executor, task, CONTAINER)
 
     assert executor.volume_labels == expected
+
+
+@pytest.mark.parametrize(("source", "kind"), [("assets", "volume"), ("/srv/a=b", "folder")])
+async def test_missing_data_of_a_reader_stops_it_and_names_its_claim(source, kind) -> None:
+    mounts = [*MOUNTS, Mount(Type="bind", Source="/srv/a=b", Target="/srv", ReadOnly=True)]
+    container = TaskContainer(
+        "db.1.a", ContainerCreateRequest(HostConfig=HostConfig(Mounts=mounts))
+    )
+    labels = {CLAIMED_VOLUMES_LABEL: source, CLAIMS_LABEL: f"the-claim={source}"}
+    task = AssignedTask(ID="a", ServiceName="db", Slot=1, ServiceLabels=labels)
+
+    with pytest.raises(
+        ClaimedVolumeMissing, match=f"{kind} {source} is missing.*release the-claim"
+    ):
+        await check_claimed_volumes(FakeExecutor(), task, container)
+
+
+async def test_cache_beside_a_claimed_volume_is_not_labelled() -> None:
+    labels = {CLAIMED_VOLUMES_LABEL: "", CLAIMS_LABEL: "assets=assets"}
+    executor, task = FakeExecutor(), AssignedTask(ID="a", ServiceLabels=labels)
+
+    await label_claimed_volumes(executor, task, CONTAINER)
+
+    assert executor.volume_labels == {"assets": {"skep.claim": "assets"}}
+
+
+@pytest.mark.parametrize(("labels", "added"), [({}, []), ({KEEPS_UNNAMED_LABEL: ""}, ["/var/pg"])])
+def test_volumes_of_an_image_get_names_where_nothing_else_is_mounted(labels, added) -> None:
+    executor = FakeExecutor(image_volumes=["/data/", "var/pg", "/var/pg/", "/tmp", "/proc/sys"])
+    task = AssignedTask(ID="a", ServiceName="db", Slot=2, ServiceLabels=labels)
+
+    mounts = with_image_volumes(executor, task, CONTAINER).request.HostConfig.Mounts
+
+    assert [mount.Target for mount in mounts[len(MOUNTS) :]] == added
+    assert all(mount.Source.startswith("db.2.pg-") for mount in mounts[len(MOUNTS) :])

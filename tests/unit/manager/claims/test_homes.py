@@ -19,7 +19,9 @@ from manager.claims.operations import ClaimInUse, list_claims, move_claim
 from manager.cluster.nodes.remove import remove_node
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
+from manager.cluster.services.update import update_service
 from manager.core.dispatcher.node_status import mark_paused
+from manager.core.dispatcher.statuses import apply_report
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
@@ -359,3 +361,63 @@ def test_stack_with_the_older_defaults_makes_no_claims(shop) -> None:
     shop.deploy(stack(app("db", DATA, image="postgres", count=3)), Defaults=StackDefaults.V0_3)
 
     assert (shop.list_nodes("db"), shop.homes) == ([*NODES], {})
+
+
+def test_docker_is_warned_of_a_renamed_volume_and_of_a_renamed_service(shop) -> None:
+    shop.deploy(stack(app("db", DATA, on="==host-w1")))
+    shop.volume_nodes, stored = None, shop.get("db")
+
+    created = shop.call(create_service(shop.env, app("database", DATA)))
+    renamed = app("db", volume("pg2"))
+    updated = shop.call(update_service(shop.env, stored.id, stored.meta.version_index, renamed))
+
+    assert created.Warnings[0].startswith("it writes to the volume pg beside shop_db")
+    assert "instead of the volume pg on host-w1" in " ".join(updated.Warnings)
+
+
+def test_plan_names_a_global_service_that_cannot_follow_a_volume(shop) -> None:
+    plan = shop.plan(stack(app("db", DATA), app("agent", DATA, mode=GLOBAL)))
+
+    assert list_hazards(plan)[0].startswith("it is global, so it gets the volume pg of shop_db")
+
+
+def test_plan_names_a_node_that_does_not_keep_the_volumes_of_images(shop) -> None:
+    def downgrade(node):
+        engine = replace(node.description.Engine, EngineVersion="0.3.0")
+        return replace(node, description=replace(node.description, Engine=engine))
+
+    shop.call(shop.leader.change_node("w2", downgrade))
+
+    assert list_hazards(shop.plan(stack(app("db"))))[0].startswith("an older Skep runs on host-w2:")
+    assert list_hazards(shop.plan(stack(app("db", on="!=host-w2")))) == []
+
+
+def test_volume_of_a_former_image_can_be_released_while_the_task_runs(shop) -> None:
+    shop.deploy(stack(app("db", image="postgres")))
+    (name,) = shop.homes
+    with pytest.raises(ClaimInUse):
+        shop.release(name)
+    shop.deploy(stack(app("db", image="v2")))
+    tasks = live_tasks(shop.view, shop.get("db"))
+
+    shop.release(name)
+    shop.wait(2)
+
+    assert (shop.homes, live_tasks(shop.view, shop.get("db"))) == ({}, tasks)
+
+
+def test_node_can_claim_only_the_unnamed_volumes_of_its_own_slot(shop) -> None:
+    shop.deploy(stack(app("db")))
+    (task,) = live_tasks(shop.view, shop.get("db"))
+    own, other = (name_unnamed_volume("shop_db", slot, "/data") for slot in (1, 2))
+    status = replace(task.status, UnnamedVolumes=["pg", other, own])
+
+    assert apply_report(task, task.node_id, status, 0).status.UnnamedVolumes == [own]
+
+
+def test_homes_survive_a_new_leader(shop) -> None:
+    shop.start(stack(app("web", UPLOADS, count=2), app("db", UPLOADS, image="postgres")))
+    shop.replace_leader(1, from_snapshot=True)
+
+    assert shop.settle() is DEPLOYED
+    assert len({*shop.homes.values(), *shop.list_nodes("web")}) == 1
