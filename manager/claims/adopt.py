@@ -85,7 +85,7 @@ def _list_data(
         )
     data = [
         (user, mount)
-        for user in list_slots(whole)
+        for user in list_slots(tx, whole)
         for mount in user.mounts
         if (mount.is_per_slot or user.slot <= 1)
         and mount.is_written

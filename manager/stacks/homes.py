@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from api.types.hazards import Hazard, HazardKind
-from api.types.services import ServiceSpec
+from api.types.services import ReplicatedService, ServiceMode, ServiceSpec
 from api.types.stacks import StackDefaults
 from manager.claims.core.adoption import (
     is_given_up,
@@ -21,10 +21,12 @@ from manager.claims.core.binding import build_claim, store_claim
 from manager.claims.core.choice import count_tasks, iter_nodes_with_room, list_suitable_nodes
 from manager.claims.core.hazards import iter_global_hazards, iter_hazards, iter_old_node_hazards
 from manager.claims.core.homes import (
+    State,
     VolumeUser,
     build_user,
     find_mount_claims,
     has_homes,
+    is_on_shared_storage,
     list_sharers,
     list_slots,
     needs_home,
@@ -65,7 +67,7 @@ def settle_homes(
     tx, stack = changeset.tx, changeset.stack
     had_homes, gets_homes = has_homes(tx, stack), changeset.defaults is not StackDefaults.V0_3
     stored = {service.spec.Name: service.spec for service in list_services(tx, stack)}
-    declared = {spec.Name: spec for spec in specs}
+    declared = {spec.Name: _with_mode(spec) for spec in specs}
     change = _Change(
         before={name: build_user(s, stack, has_homes=had_homes) for name, s in stored.items()},
         after={
@@ -122,9 +124,9 @@ def _settle_group(changeset: Changeset, change: _Change, group: Sequence[VolumeU
         return
     faults = [
         fault
-        for user, mount in _list_new_data(change, members)
-        if needs_home(tx, user, mount)
-        and not find_mount_claims(tx, user, mount)
+        for user, mount in _list_new_data(tx, change, members)
+        if not find_mount_claims(tx, user, mount)
+        and not is_on_shared_storage(tx, mount.source)
         and (fault := _adopt(changeset, group, user, mount))
     ]
     if not faults and first.mounts and count_tasks(group) > 1:
@@ -133,11 +135,11 @@ def _settle_group(changeset: Changeset, change: _Change, group: Sequence[VolumeU
 
 
 def _list_new_data(
-    change: _Change, members: Sequence[VolumeUser]
+    state: State, change: _Change, members: Sequence[VolumeUser]
 ) -> Iterator[tuple[VolumeUser, DataMount]]:
     for member in members:
         old = None if change.is_switch else change.before.get(member.name)
-        for user in list_slots(member) if member.in_slot(1).mounts else ():
+        for user in list_slots(state, member):
             known = [] if old is None else old.in_slot(user.slot).mounts
             for mount in user.mounts:
                 if mount not in known and (mount.is_per_slot or user.slot <= 1):
@@ -150,6 +152,11 @@ def _adopt(
     """Claim the one node that has a mount's data, if any has it; return a fault if several do."""
     tx = changeset.tx
     tasks = [] if mount.kind is DataKind.UNNAMED else list_mounting_tasks(tx, user, mount)
+    if not mount.is_written:
+        # A volume that someone has filled on several nodes needs no home.
+        is_single = len(list_nodes_with_copy(tx, user, mount, tasks)) == 1
+        if mount.kind is DataKind.FOLDER or not is_single:
+            return ""
     node_ids = in_use = list_nodes_in_use(tx, tasks)
     if not in_use:
         node_ids = [
@@ -233,6 +240,16 @@ def _iter_handovers(
                     f"{name}, which is not in the file: deploy with --prune, which stops it first"
                 )
             break
+
+
+def _with_mode(spec: ServiceSpec) -> ServiceSpec:
+    """Return a request's spec with the mode that it will be stored with."""
+    has_mode = spec.Mode != ServiceMode()
+    return (
+        spec
+        if has_mode
+        else replace(spec, Mode=ServiceMode(Replicated=ReplicatedService(Replicas=1)))
+    )
 
 
 def _placement(user: VolumeUser) -> object:

@@ -164,7 +164,7 @@ def test_project_keeps_its_data_without_labels(swarm, manager, tmp_path) -> None
 
     assert first[1] == first[2] * 2
     assert deploy(2) == first
-    assert manager.skep("run", "shop_declared", "cat", "/data/id") == first[3][0][1]
+    assert shell.run(manager, "skep run shop_declared cat /data/id") == first[3][0][1]
 
 
 def test_adopted_service_waits_for_its_drained_node(swarm, manager) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -20,6 +21,8 @@ from manager.core.orchestrator.view import ServiceView
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements, build_requirements
+
+_MAX_TRIED_TASKS: Final = 1000
 
 
 class _Demand(Struct, frozen=True):
@@ -70,7 +73,7 @@ def choose_home(state: State, group: Sequence[VolumeUser], proposed_id: str) -> 
 
 
 def _place(info: NodeInfo, demand: _Demand) -> bool:
-    for number in range(demand.count):
+    for number in range(min(demand.count, _MAX_TRIED_TASKS)):
         if not demand.pipeline.has_capacity(info):
             return False
         info.assign(f"{demand.requirements.service_id}.{number}", demand.requirements)

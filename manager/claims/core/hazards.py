@@ -100,7 +100,9 @@ def _list_claims(state: State, user: VolumeUser | None) -> list[tuple[VolumeUser
     if user is None or not may_have_claims(state, Service(id="", spec=user.spec)):
         return []
     return [
-        (slot, claim) for slot in list_slots(user) for claim in list_followed_claims(state, slot)
+        (slot, claim)
+        for slot in list_slots(state, user)
+        for claim in list_followed_claims(state, slot)
     ]
 
 

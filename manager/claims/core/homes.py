@@ -105,9 +105,12 @@ def may_have_claims(state: State, template_owner: Task | Service) -> bool:
     return bool(list_mounts(template) or (name and state.claims.count(service=name)))
 
 
-def list_slots(user: VolumeUser) -> list[VolumeUser]:
-    """Return each slot of a service; at least one."""
-    replicated = user.spec.Mode.Replicated
+def list_slots(state: State, user: VolumeUser) -> list[VolumeUser]:
+    """Return each slot of a service; only the first if none has data of its own."""
+    first, replicated = user.in_slot(1), user.spec.Mode.Replicated
+    has_slot_claims = any(claim.slot for claim in state.claims.by(service=user.name))
+    if not has_slot_claims and not any(mount.is_per_slot for mount in first.mounts):
+        return [first]
     count = min((replicated and replicated.Replicas) or 1, _MAX_SLOTS)
     return [user.in_slot(slot) for slot in range(1, count + 1)]
 
@@ -161,7 +164,7 @@ def list_task_claims(state: State, task: Task) -> list[Claim]:
 
 def list_service_claims(state: State, user: VolumeUser) -> list[Claim]:
     """Return the claims for the data that any slot of a service mounts."""
-    return _unique(c for slot in list_slots(user) for c in list_followed_claims(state, slot))
+    return _unique(c for slot in list_slots(state, user) for c in list_followed_claims(state, slot))
 
 
 def list_claim_services(state: State, claim: Claim) -> list[Service]:

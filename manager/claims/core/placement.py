@@ -30,6 +30,7 @@ NO_NODE: Final = "-"
 """The node of a task that must wait wherever it is: no node has this id."""
 WAITS_FOR_DATA: Final = ("waits for the volume ", "waits for the folder ", "waits for its volume")
 """The starts of the reasons for which a task waits for its data."""
+_MAX_NAMED_CLAIMS: Final = 20
 
 
 class Home(Struct, frozen=True):
@@ -91,7 +92,8 @@ def explain_pending(state: State, task: Task, reason: str) -> str:
     message = f"waits for {data} on {get_hostname(state, claim)}, which {cause}"
     claims = home.claims
     if user.has_homes and not all(mount.is_per_slot for mount in user.mounts):
-        claims = list_group_claims(state, list_sharers(state, user)) or claims
+        group_claims = list_group_claims(state, list_sharers(state, user))
+        claims = [*{c.id: c for c in (*claims, *group_claims)}.values()][:_MAX_NAMED_CLAIMS]
     if node is None:
         names = " ".join(claim.name for claim in claims)
         return (

@@ -20,7 +20,7 @@ _MAX_QUOTED_LENGTH: Final = 100
 # a port, a Vault path, a secret or a service are judged in limits.py and references.py.
 _HARMLESS_NAMES: Final = {
     "": "depends_on drain.order max-unavailable publish.address rebalance stateful stop-delay "
-    "expires generate keep-versions may-exit rotate schedule volume",
+    "expires generate keep-versions may-exit rotate schedule",
     "autoscale.": "cpu down-window fallback max memory min paused query query.target requests "
     "tolerance up-window warm-up",
     "dns.": "early",

@@ -163,3 +163,14 @@ def test_released_volume_is_not_adopted_again(shop, had_claim) -> None:
     assert shop.homes == {}
     assert shop.deploy(DB) is DeployState.DEPLOYED
     assert [shop.homes["pg"]] == shop.list_nodes("db") != ["w1"]
+
+
+@pytest.mark.parametrize(("copies", "homes"), [(["w3"], {"pg": "w3"}), (NODES, {})])
+def test_volume_that_is_only_read_gets_a_home_if_one_node_has_it(shop, copies, homes) -> None:
+    shop.volume_nodes = None
+    for node_id in copies:
+        shop.report(node_id, "pg")
+
+    shop.deploy(stack(app("web", volume("pg", ReadOnly=True), count=3)))
+
+    assert (shop.homes, {*shop.list_nodes("web")}) == (homes, {*copies})
