@@ -393,12 +393,14 @@ def test_node_is_drained_and_activated(page: Page, manager: Host) -> None:
     wait_for_tasks(manager, "store", 1)
     page.goto("services/store")
     expect(card(page, "Volumes").get_by_role("row").last).to_contain_text("rows/rowsnonehost1")
+    assert find_layout_faults(page, "volumes") == []
     page.goto("nodes/host1")
 
     button(page, "Drain").click()
     dialog = page.get_by_role("dialog")
     expect(dialog).to_contain_text("Service store: store.1 will be down")
     expect(dialog.get_by_role("row").filter(has_text="store.1")).to_contain_text("finds no node")
+    assert find_layout_faults(page, "drain") == []
     page.get_by_label("Deadline in minutes").fill("0")
     confirm(page, "Drain", "skep node drain host1 --deadline 0m")
     expect(card(page, "Drain")).to_be_visible()
