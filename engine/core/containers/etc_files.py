@@ -35,7 +35,8 @@ def build_hosts_file(
     `gateway`.
     Errors:  InvalidArgument as `parse_extra_host`, and for host-gateway without a `gateway`.
     """
-    lines, own_lines = list(_LOOPBACK_HOSTS), []
+    lines = list(_LOOPBACK_HOSTS)
+    own_lines: list[str] = []
     own_addresses = [address for address in addresses if address]
     for entry in extra_hosts:
         name, address = parse_extra_host(entry)
