@@ -46,7 +46,7 @@ def main() -> int:
 
         flags = ("--resolve-image", "never", "-c", str(idle), "shop")
         measure_plan("new stack", busy, "1", changes=101)
-        deploy = partial(host.skep, "stack", "deploy", "--detach", *flags)
+        deploy = partial(host.skep, "stack", "deploy", "--detach", "--defaults=0.3.0", *flags)
         report.add_info("skep stack deploy --detach, new stack", _time_ms(deploy), "ms")
         measure_plan("unchanged", idle, "1", changes=0)
         measure_plan("all changed, 200 new tasks", busy, "2", changes=100)

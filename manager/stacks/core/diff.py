@@ -31,7 +31,8 @@ def _sort_unordered(spec: ServiceSpec) -> ServiceSpec:
     template, endpoint = spec.TaskTemplate, spec.EndpointSpec
     if container := template.ContainerSpec:
         secrets, configs = sorted(container.Secrets, key=repr), sorted(container.Configs, key=repr)
-        container = replace(container, Secrets=secrets, Configs=configs)
+        mounts = sorted(container.Mounts, key=lambda mount: mount.Target)
+        container = replace(container, Secrets=secrets, Configs=configs, Mounts=mounts)
     return replace(
         spec,
         TaskTemplate=replace(template, ContainerSpec=container),

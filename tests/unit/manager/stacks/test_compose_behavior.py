@@ -7,12 +7,14 @@ from msgspec.structs import replace
 
 from api.compose_labels import EARLY_NAMES, MAY_EXIT
 from api.types.cluster_networks import PortConfig
+from api.types.containers import Mount
 from api.types.projects import StackProject
 from api.types.services import ServiceSpec, UpdateConfig
 from api.types.stacks import DeployState, StackDefaults, StackSettings
 from api.types.tasks import RestartPolicy, TaskState
 from manager.core.dependencies import Condition, meets_condition
 from manager.stacks.core.history import get_settings
+from tests.stateful.specs import with_container
 from tests.unit.manager.core.orchestrator.world import replicas
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 
@@ -99,3 +101,10 @@ def test_starting_tasks_stand_in_until_one_is_healthy(
     assert _list_targets(shop, "shop_net") == {first}
     _set_state(shop, first, TaskState.FAILED)
     assert _list_targets(shop, "shop_net") == ({second} if switch == "auto" else set())
+
+
+def test_mounts_that_docker_has_sorted_replace_no_task(shop: Shop) -> None:
+    mounts = [Mount(Type="tmpfs", Target=target) for target in ("/a", "/b")]
+    shop.deploy(stack(with_container(service("web"), Mounts=mounts)))
+
+    assert shop.plan(stack(with_container(service("web"), Mounts=mounts[::-1]))).Changes == []
