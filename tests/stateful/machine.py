@@ -321,6 +321,21 @@ class ClusterMachine(RuleBasedStateMachine):
         )
         self._start_stack_change(self.stack.deploy(release), pause_s)
 
+    @precondition(lambda self: self.stack.is_deploying)
+    @rule(
+        kind=st.sampled_from(["plain", "auto-rollback", "canary", "global", "global-canary"]),
+        second=st.sampled_from(["api", "queue"]),
+        crashing=st.sampled_from(["", "web", "api", "queue"]),
+        skips_canary=st.booleans(),
+        pause_s=pauses,
+    )
+    def deploy_hotfix(
+        self, kind: str, second: str, crashing: str, skips_canary: bool, pause_s: float
+    ) -> None:
+        self.create_missing_references()
+        release = stacks.build_release(self.cluster, kind, second, next(self.numbers), crashing)
+        self._start_stack_change(self.stack.deploy_hotfix(release, skips_canary), pause_s)
+
     @precondition(lambda self: len(self.cluster.view.stack_revisions))
     @rule(pause_s=pauses)
     def roll_back_stack(self, pause_s: float) -> None:

@@ -127,6 +127,18 @@ class StackModel:
         after = {s.Name: (invariants.image_of(s.TaskTemplate), key) for s in spec.Services}
         self._expected = _Expectation(response.Revision, before, after)
 
+    async def deploy_hotfix(self, spec: StackSpec, skips_canary: bool) -> None:
+        """Replace the deploy in progress: a failure must return to the release before that one."""
+        replaced, key = self._expected, int(spec.Secrets[0].Data)
+        request = StackDeployRequest(
+            Spec=spec, Prune=True, Deadline=60 * 10**9, Replace=True, SkipCanary=skips_canary
+        )
+        number = (await deploy_stack(self._cluster.env, request, SYSTEM)).Revision
+        after = {s.Name: (invariants.image_of(s.TaskTemplate), key) for s in spec.Services}
+        previous = self._cluster.view.stack_revisions.get(f"{_STACK}.{number - 1}")
+        is_known = replaced is not None and previous.reason.endswith(f"by revision {number}")
+        self._expected = _Expectation(number, replaced.before, after) if is_known else None
+
     async def roll_back(self) -> None:
         before, floor = self._read_release(), self._find_floor()
         request = StackRollbackRequest(Deadline=60 * 10**9)

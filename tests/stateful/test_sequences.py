@@ -94,3 +94,34 @@ def test_reloads_keep_their_tasks_through_two_rotations_and_a_leader_change() ->
         assert {task.id for task in state.cluster.view.tasks if task.reload} == task_ids
     finally:
         state.teardown()
+
+
+def test_failed_hotfix_under_a_new_leader_undoes_the_replaced_deploy_too() -> None:
+    state = ClusterMachine()
+    try:
+        state.deploy_stack("canary", "api", crashing="", pause_s=8)
+        state.deploy_stack("canary", "queue", crashing="", pause_s=8)
+        state.deploy_hotfix("canary", "api", crashing="web", skips_canary=True, pause_s=0.3)
+        state.replace_leader(is_restart=True, pause_s=0)
+        state.converge(finishes_rollouts=False)
+        state.stack.check_ends_whole()
+
+        states = [revision.state for revision in state.cluster.view.stack_revisions]
+        assert states == ["deployed", "superseded", "rolled_back"]
+    finally:
+        state.teardown()
+
+
+def test_rotation_does_not_supersede_a_hotfix_that_pulls_its_images() -> None:
+    state = ClusterMachine()
+    try:
+        state.deploy_stack("plain", "api", crashing="", pause_s=20)
+        state.deploy_stack("plain", "api", crashing="", pause_s=0.3)
+        state.deploy_hotfix("plain", "api", crashing="", skips_canary=False, pause_s=0)
+        state.rotate("password", pause_s=0.1)
+        state.converge(finishes_rollouts=False)
+
+        states = [revision.state for revision in state.cluster.view.stack_revisions]
+        assert states == ["deployed", "superseded", "deployed"]
+    finally:
+        state.teardown()

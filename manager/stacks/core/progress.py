@@ -22,6 +22,7 @@ from manager.core.orchestrator.defaults import SECOND_NS, update_policy
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.updater import is_update_paused, is_updating
 from manager.core.orchestrator.view import is_up
+from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import active_rollout, describe
 from manager.core.rollout.failures import died_with_node
 from manager.core.rollout.reasons import is_halted
@@ -123,14 +124,18 @@ def _describe_interference(
         or service.spec.Labels.get(NAMESPACE_LABEL) != revision.stack
     ):
         return "another command removed it"
-    # A replaced deploy has left another spec than the baseline's, or there is none.
-    saved = revision.baseline.services.get(pending.name)
-    found = service.previous_spec if service.previous_spec_version == pending.spec_version else None
-    is_same = (
-        service.spec_version == pending.spec_version
-        or (saved and is_same_release(with_network_names(view, service.spec), saved.spec))
-        or (found and is_same_release(service.spec, found))
-    )
+    if service.spec_version == pending.spec_version:
+        return ""
+    if pending.name in revision.inherited_names:
+        # The update of a replaced deploy goes on, and may still roll back to an earlier spec.
+        is_same = any(
+            earlier.meta.created_ns <= revision.meta.created_ns
+            and is_same_release(service.spec, earlier.spec)
+            for earlier in revisions_of(view, service.id)
+        )
+    else:
+        saved = revision.baseline.services[pending.name]
+        is_same = is_same_release(with_network_names(view, service.spec), saved.spec)
     return "" if is_same else "another command updated it"
 
 
