@@ -9,6 +9,7 @@ import pytest
 from api.types.stacks import StackDeployRequest, StackSpec
 from client import waiting
 from client.commands import stack_deploy
+from client.compose.load import LoadedStack
 from manager.core.objects.stack import StackRevision
 from manager.stacks.deploy import DeployInProgress, JobInProgress
 from tests.unit.client.commands.scripted_daemon import run_scripted
@@ -24,7 +25,8 @@ DEPLOYING = status("deploying", "starting")
 @pytest.fixture(autouse=True)
 def _skip_files(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     request = StackDeployRequest(Spec=StackSpec(Name="shop"))
-    monkeypatch.setattr(stack_deploy, "_build_request", lambda *_: (request, ()))
+    loaded = LoadedStack(request.Spec, ())
+    monkeypatch.setattr(stack_deploy, "_build_request", lambda *_: (request, loaded))
     monkeypatch.setattr(waiting, "_POLL_S", 0)
     monkeypatch.chdir(tmp_path)
 
