@@ -326,6 +326,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "FieldChange": classify("Path", Old=CHANGED_VALUE, New=CHANGED_VALUE),
         "TaskForecast": classify("Unplaced"),
         "StackChange": classify("Kind Name Action Strategy"),
+        "PlannedPhase": classify("Services Jobs Images"),
         "StackPlan": classify("Stack ID", Warnings=MESSAGE, Errors=MESSAGE),
         "StackRollbackPlan": classify("Stack", Warnings=MESSAGE, Errors=MESSAGE),
         "StackDeployResponse": classify(Warnings=MESSAGE),

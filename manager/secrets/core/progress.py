@@ -97,8 +97,11 @@ def _compute_state(
 
 
 def _summarize(tasks: list[Task], ready: int) -> str:
-    """Describe the progress. Tasks that are stopping do not count beside their successors."""
-    wanted = sum(task.desired_state <= TaskState.RUNNING for task in tasks)
+    """Describe the progress. A stopping or waiting task does not count beside its slot's other."""
+    running = [task for task in tasks if task.desired_state is TaskState.RUNNING]
+    taken = {task.slot or task.node_id for task in running}
+    waiting = [task for task in tasks if task.desired_state < TaskState.RUNNING]
+    wanted = len(running) + sum((task.slot or task.node_id) not in taken for task in waiting)
     if not tasks:
         return "no tasks"
     summary = f"{min(ready, wanted)} of {wanted} tasks run with this version"
