@@ -62,6 +62,10 @@ class PluginController:
     def inspect(self) -> None:
         """Return None: the task has no container."""
 
+    def list_unnamed_volumes(self) -> list[str]:
+        """Return none: the task has no container."""
+        return []
+
     async def prepare(self) -> None:
         """Install the plugin if it is missing. An upgrade waits for the task's turn to start."""
         env = await self._tasks.load_env()

@@ -56,6 +56,9 @@ class RuntimeController(Protocol):
     def inspect(self) -> RunningContainer | None:
         """Return the container's pid and ports; None if there is no container."""
 
+    def list_unnamed_volumes(self) -> list[str]:
+        """Return the container's volumes that carry over to the next task of its slot."""
+
     async def prepare(self) -> None:
         """Do the work that may precede the end of the previous task."""
 

@@ -150,7 +150,7 @@ def _list_slot_claims(state: State, name: str) -> list[Claim]:
     if not service_name or not digits.isdecimal() or len(digits) > _MAX_SLOT_DIGITS:
         return []
     slot, service = int(digits), state.services.find(name=service_name)
-    user = service and get_service_user(state, service)
+    user = None if service is None else get_service_user(state, service)
     if user is None:
         claims = state.claims.by(unnamed=f"{service_name}.{slot}")
     else:

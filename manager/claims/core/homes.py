@@ -134,7 +134,7 @@ def has_home(state: State, service: Service, volume: str, slot: int = 1) -> bool
     """
     whole = get_service_user(state, service)
     user = whole and whole.in_slot(slot)
-    mount = user and next((mount for mount in user.mounts if mount.source == volume), None)
+    mount = next((m for m in (user.mounts if user else ()) if m.source == volume), None)
     if user is None or mount is None or is_stateful(service.spec):
         return True
     return needs_home(state, user, mount) or bool(find_mount_claims(state, user, mount))
