@@ -6,7 +6,7 @@ interpreted as proxy configuration syntax. A target is a backend task of a servi
 
 from __future__ import annotations
 
-from enum import StrEnum
+from enum import IntEnum, StrEnum
 from itertools import zip_longest
 from typing import Final
 
@@ -34,6 +34,11 @@ LATENCY_BOUNDS_MS: Final = (
 def gateway_id(node_id: str) -> str:
     """Return the id of a node's gateway as a member of overlay networks."""
     return f"{node_id}+gateway"
+
+
+def streams_marker(task_id: str) -> str:
+    """Return what a gateway lists beside a draining task that has only streams left."""
+    return f"{task_id}+streams"
 
 
 class TaskProtocol(StrEnum):
@@ -127,18 +132,31 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
     waits_for_task: bool = False
 
 
+class StatusClass(IntEnum):
+    """The classes of responses that rollouts compare; each is an index of `statuses`."""
+
+    SUCCESS = 0
+    REDIRECT = 1
+    DENIED = 2
+    NOT_FOUND = 3
+    CLIENT_ERROR = 4
+    SERVER_ERROR = 5
+
+
 class RequestCount(Struct, frozen=True, gc=False):
     """Counts of requests, of failed requests, and of responses by latency bucket.
 
     A request has failed if its status is 5xx, its gRPC status is a server error, or its task did
     not respond. Latency is the time until the response headers; missing buckets are empty.
     abandoned: requests whose clients disconnected before the response; not part of `requests`.
+    statuses:  the tasks' responses by `StatusClass`; empty from nodes before release 0.4.0.
     """
 
     requests: int = 0
     errors: int = 0
     latencies: tuple[int, ...] = ()
     abandoned: int = 0
+    statuses: tuple[int, ...] = ()
 
     def __add__(self, other: RequestCount) -> RequestCount:
         buckets = zip_longest(self.latencies, other.latencies, fillvalue=0)
@@ -147,7 +165,12 @@ class RequestCount(Struct, frozen=True, gc=False):
             self.errors + other.errors,
             tuple(map(sum, buckets)),
             self.abandoned + other.abandoned,
+            tuple(map(sum, zip_longest(self.statuses, other.statuses, fillvalue=0))),
         )
+
+    def count_status(self, kind: StatusClass) -> int:
+        """Return the number of responses of a class."""
+        return self.statuses[kind] if kind < len(self.statuses) else 0
 
 
 class SideRequestCount(Struct, frozen=True, kw_only=True):

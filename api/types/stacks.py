@@ -105,9 +105,11 @@ class StackRollbackRequest(Struct, frozen=True, kw_only=True, omit_defaults=True
     """The body of a rollback. Revision 0 means the previous revision that was deployed.
 
     RestoreSecrets: whether secrets go back too. Without it, the stack's defaults decide.
+    Immediate: replace all tasks at once, and wait for no delay or stream of the old ones.
     """
 
     Revision: int = 0
+    Immediate: bool = False
     Message: str = ""
     Deadline: int = DEFAULT_DEADLINE_NS
     RestoreSecrets: bool | None = None

@@ -97,6 +97,11 @@ def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="REVISION",
         help="a revision number from `skep service history`",
     )
+    parser.add_argument(
+        "--now",
+        action="store_true",
+        help="replace all tasks at once, and wait for no delay or stream of the present ones",
+    )
     add_secret_flags(parser)
     add_wait_flags(parser)
 
@@ -106,6 +111,9 @@ def _roll_back(args: argparse.Namespace) -> int:
     path = api_path("services", args.service, "revisions", args.to)
     require_newer_manager(api, ["--keep-secrets"] if args.restore_secrets is False else [])
     query = {} if args.restore_secrets is None else {"restoreSecrets": int(args.restore_secrets)}
+    if args.now:
+        require_newer_manager(api, ["--now"])
+        query["immediate"] = 1
     for warning in api.post(path, ServiceUpdateResponse, query=query).Warnings or ():
         print_warning(warning)
     print_lines([f"{args.service} goes back to revision {args.to}."])

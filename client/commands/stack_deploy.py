@@ -56,7 +56,7 @@ from client.waiting import is_transient, parse_seconds
 if TYPE_CHECKING:
     from client.compose.load import LoadedStack
 
-_NEWER_FLAGS = ("message", "commit", "replace", "skip_canary")
+_NEWER_FLAGS = ("message", "commit", "replace", "skip_canary", "now")
 
 
 def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
@@ -201,6 +201,11 @@ def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--dry-run", action="store_true", help="show the hazards and changes, and change nothing"
     )
+    parser.add_argument(
+        "--now",
+        action="store_true",
+        help="replace all tasks at once, and wait for no delay or stream of the present ones",
+    )
     add_secret_flags(parser)
     add_values_flag(parser)
     _add_progress_arguments(parser)
@@ -211,6 +216,7 @@ def _roll_back(args: argparse.Namespace) -> int:
         raise UsageError("--to needs a revision number: they count from 1")
     request = StackRollbackRequest(Revision=args.to or 0, Deadline=round(args.deadline * 1e9))
     request = replace(request, RestoreSecrets=args.restore_secrets, Message=args.message)
+    request = replace(request, Immediate=args.now)
     if args.dry_run:
         return _plan_rollback(args, request)
     return _start(connect(args), args, args.stack, "rollback", request)

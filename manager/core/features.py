@@ -23,6 +23,7 @@ from api.types.services import ServiceSpec
 from api.types.swarm import SwarmSpec
 from manager.core import cron_schedule, dependencies
 from manager.core.rollout import policy
+from manager.gateway.core import criteria
 from vault.core.sources import uses_newer_settings
 
 Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec | SwarmSpec
@@ -93,6 +94,9 @@ STACK_DEFAULTS: Final = Feature(name="the stack defaults of 0.4.0", schema=4)
 HOTFIXES: Final = Feature(name="hotfixes", schema=4, stack_fields=("Replace", "SkipCanary"))
 REVISION_NOTES: Final = Feature(
     name="messages and commits of revisions", schema=4, stack_fields=("Message", "Commit")
+)
+IMMEDIATE_ROLLBACKS: Final = Feature(
+    name="immediate rollbacks", schema=4, stack_fields=("Immediate",)
 )
 _ROTATION_BY_SOURCE: Final = Feature(name="rotations without a file", schema=3)
 _KEPT_SECRETS: Final = Feature(name="rollbacks of services that keep secrets", schema=4)
@@ -214,6 +218,13 @@ FEATURES: Final = (
     ),
     COMPATIBILITY_LEVELS,
     STACK_DEFAULTS,
+    IMMEDIATE_ROLLBACKS,
+    Feature(
+        name="comparisons of statuses",
+        schema=4,
+        label=criteria.COMPARE,
+        is_used=criteria.names_statuses,
+    ),
     _KEPT_SECRETS,
     Feature(name="plans of rollbacks", schema=4, routes=("/stacks/*/rollback/plan",)),
     REVISION_NOTES,

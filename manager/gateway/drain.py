@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from api.types.gateway import streams_marker
 from manager.gateway.core.drain import DrainPolicy, compute_drain_policy
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
@@ -15,15 +16,15 @@ _POLL_S: Final = 0.05
 class DrainTracker:
     """Tracks the tasks that are draining in this leader's term. A new leader restarts the timers.
 
-    has_requests: returns whether any node's gateway has in-flight requests to a task.
+    count_gateways: returns how many gateways list a task, or its marker, as draining.
     """
 
     def __init__(
-        self, store: ReplicatedStore, clock: Clock, has_requests: Callable[[str], bool]
+        self, store: ReplicatedStore, clock: Clock, count_gateways: Callable[[str], int]
     ) -> None:
         self._store = store
         self._clock = clock
-        self._has_requests = has_requests
+        self._count_gateways = count_gateways
         self._started_s_by_task: dict[str, float] = {}
 
     async def is_draining(self, task_id: str, until_s: float, *, is_settled: bool) -> bool:
@@ -41,7 +42,10 @@ class DrainTracker:
         }
         started_s = self._started_s_by_task.setdefault(task_id, self._clock.now_s())
         while True:
-            has_requests = not is_settled or self._has_requests(task_id)
+            ignored = (
+                0 if policy.waits_for_streams else self._count_gateways(streams_marker(task_id))
+            )
+            has_requests = not is_settled or self._count_gateways(task_id) > ignored
             if policy.is_finished(self._clock.now_s() - started_s, has_requests=has_requests):
                 self._started_s_by_task.pop(task_id, None)
                 return False

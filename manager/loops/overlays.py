@@ -92,7 +92,7 @@ class OverlayLoop:
         self._nodes_without_stream: set[str] = set()
         self._awaited_nodes: set[str] = set()
         self._draining_counts: Counter[str] = Counter()
-        self.drains = DrainTracker(store, clock, self._draining_counts.__contains__)
+        self.drains = DrainTracker(store, clock, self._draining_counts.__getitem__)
 
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""

@@ -20,6 +20,7 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.blocked_update import explain_blocked_update
 from manager.core.orchestrator.draft import slot_order
+from manager.core.orchestrator.immediate import is_rushed
 from manager.core.orchestrator.omitted_slots import OmittedSlots, SlotKey
 from manager.core.orchestrator.rebalance import AUTO, LABEL
 from manager.core.orchestrator.slots import is_global
@@ -31,7 +32,8 @@ from manager.core.store.additions import FIELDS
 from manager.core.store.query import Rows, View
 from manager.core.store.tables import slot_key
 from manager.drain.core.lifecycle import is_moving_tasks
-from manager.stacks.core.order import explain_no_overlap, has_default_order
+from manager.stacks.core.history import has_new_defaults
+from manager.stacks.core.order import overlaps_by_default
 
 DEFAULT_HISTORY_LIMIT = 5
 """The default of `--task-history-limit`: terminated tasks kept for each replica."""
@@ -60,7 +62,7 @@ def build_service_view(
         nodes = {node.id: node for node in restrict_nodes(view, service, nodes.values())}
     has_dependencies = DEPENDS_ON_LABEL in service.spec.Labels and not service.is_removed
     unmet = describe_unmet_conditions(view, service) if has_dependencies else ""
-    has_defaults = has_default_order(view, service.spec)
+    is_guarded = has_new_defaults(view, service.spec) or is_rushed(service)
     ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
     return ServiceView(
         service=service,
@@ -80,8 +82,8 @@ def build_service_view(
         may_store_crashes=view.schema >= FIELDS[Task]["crashes"],
         drains_stop_first=is_withheld(view, DRAIN_ORDER),
         may_hand_over=view.schema >= FIELDS[Task]["replaced_task_id"],
-        overlaps_by_default=has_defaults and not explain_no_overlap(view, service),
-        waits_for_ports=has_defaults and any(port.Protocol in ("", "tcp") for port in ports),
+        overlaps_by_default=is_guarded and overlaps_by_default(view, service),
+        waits_for_ports=is_guarded and any(port.Protocol in ("", "tcp") for port in ports),
         pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
         has_claims=has_claims(view, service),
         omitted=omitted,

@@ -108,7 +108,10 @@ async def get_service_diff(ref: str, env: Cluster, query: Query) -> JsonResponse
     "/services/{ref}/revisions/{number}",
     openapi_extra=describe(
         ServiceUpdateResponse,
-        query={"restoreSecrets": (bool, "Whether secrets return to the revision's versions.")},
+        query={
+            "restoreSecrets": (bool, "Whether secrets return to the revision's versions."),
+            "immediate": (bool, "Replace all tasks at once, and wait for no delay or stream."),
+        },
     ),
 )
 async def post_revision(
@@ -117,7 +120,12 @@ async def post_revision(
     """Roll a service back to an earlier revision."""
     restores = query.strict_boolean("restoreSecrets") if query.text("restoreSecrets") else None
     principal = get_principal(request.scope)
-    return JsonResponse(await roll_back_to_revision(env, ref, number, principal, restores))
+    is_immediate = bool(query.text("immediate")) and query.strict_boolean("immediate")
+    return JsonResponse(
+        await roll_back_to_revision(
+            env, ref, number, principal, restores, is_immediate=is_immediate
+        )
+    )
 
 
 def _with_warnings(

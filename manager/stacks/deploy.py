@@ -34,6 +34,7 @@ from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.stack import StackRevision, StackSnapshot
 from manager.core.objects.task import Task
+from manager.core.orchestrator.immediate import make_immediate
 from manager.core.store.errors import ChangeTooLarge
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
@@ -57,6 +58,7 @@ from manager.stacks.core.rollbacks import (
 )
 from manager.stacks.core.trial import forecast_tasks
 from manager.stacks.credentials import keep_deployed_secrets
+from manager.stacks.downtime import list_downtime_hazards
 from manager.stacks.images import StackImages, check_request_images, check_snapshot_images
 from manager.stacks.phases import divide_into_steps, rehearse_steps
 from manager.stacks.transitions import start_revision, store_revision, undo_deploy
@@ -247,6 +249,7 @@ async def roll_back_stack(
         if request.RestoreSecrets is False:
             keep_deployed_secrets(tx, stack)
         if not request.Revision and (number := _abort(tx, stack, principal.author)):
+            _hurry(tx, stack, request)
             hazards = plan.Hazards if plan.IsAborted else []
             return StackDeployResponse(
                 Revision=number, IsAborted=True, Hazards=hazards, Defaults=plan.Defaults
@@ -260,6 +263,7 @@ async def roll_back_stack(
         if target.snapshot != snapshot:
             raise Conflict(f"stack {stack} has changed during the request: try again")
         apply_snapshot(changeset, images.pin_snapshot(snapshot))
+        _hurry(tx, stack, request)
         images.record(changeset)
         summary = f"{ROLLBACK_SUMMARY}{target.number}"
         response = _commit(changeset, baseline, summary, request.Deadline)
@@ -311,6 +315,7 @@ def _try_rollback(
     present = take_snapshot(tx, stack, uses_stable_side=True)
     target = _find_rollback_target(tx, stack, request.Revision, present)
     apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
+    _hurry(tx, stack, request)
     images.record(changeset)
     return target.snapshot, _to_rollback_plan(changeset, target.number)
 
@@ -326,7 +331,9 @@ def _try_abort(tx: Transaction, stack: str, request: StackRollbackRequest) -> St
             Stack=stack, Revision=revision.number, IsAborted=True, Defaults=revision.defaults
         )
     removals = [*iter_removals(tx, revision)]
-    plan = _to_rollback_plan(undo_deploy(tx, revision), revision.number)
+    changeset = undo_deploy(tx, revision)
+    _hurry(tx, stack, request)
+    plan = _to_rollback_plan(changeset, revision.number)
     return replace(
         plan,
         IsAborted=True,
@@ -334,6 +341,13 @@ def _try_abort(tx: Transaction, stack: str, request: StackRollbackRequest) -> St
         Warnings=[*plan.Warnings, *plan.Errors],
         Errors=[],
     )
+
+
+def _hurry(tx: Transaction, stack: str, request: StackRollbackRequest) -> None:
+    """Make the running rollbacks of a stack's services immediate, if the request says so."""
+    for service in list_services(tx, stack) if request.Immediate else ():
+        if (immediate := make_immediate(service)) is not service:
+            tx.services.update(immediate)
 
 
 def _to_rollback_plan(changeset: Changeset, number: int) -> StackRollbackPlan:
@@ -353,6 +367,7 @@ def _forecast_changes(changeset: Changeset) -> list[StackChange]:
     """Return the changes, each service's with its effect on the tasks."""
     tx = changeset.tx
     forecasts = _try_scheduler(changeset)
+    changeset.hazards += list_downtime_hazards(changeset, forecasts)
     for service in filter(None, map(tx.services.get, changeset.pruned_ids)):
         live = sum(map(_is_live, tx.tasks.by(service=service.id)))
         forecasts[service.spec.Name] = TaskForecast(Stopped=live)

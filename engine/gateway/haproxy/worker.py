@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, Self
 
-from engine.gateway.core.haproxy.backends import parse_task_id
+from api.types.gateway import streams_marker
+from engine.gateway.core.haproxy.backends import is_http1_server, parse_task_id
+from engine.gateway.core.haproxy.counts import SHOW_STREAMS, parse_streams
 from engine.gateway.core.haproxy.state import (
     BARRIER,
     SHOW_STATE,
@@ -52,22 +55,34 @@ class HaProxyWorker:
         await self._delete_disabled_servers(now_s)
 
     async def list_draining_tasks(self, desired: DesiredState) -> frozenset[str]:
-        """Return the tasks that were removed from their routes but have requests in any worker."""
+        """Return the tasks that were removed from their routes but have requests in any worker.
+
+        A task whose requests are all streams is also listed with its `streams_marker`.
+        """
         removed_servers = (
             server for server in self.loaded.disabled if not desired.has_task(*server)
         )
         connections = list((await self._count_connections(removed_servers)).items())
+        has_requests = any(n and not desired.has_task(*server) for server, n in connections)
+        streams = parse_streams((await self.api.run([SHOW_STREAMS]))[0]) if has_requests else {}
         if self.old_worker_pids:
             self.old_worker_pids &= await self.api.list_worker_pids()
         for pid in self.old_worker_pids:
             with contextlib.suppress(ConnectionError):  # it has just exited
                 response = await self.api.run_in_worker(pid, "show servers conn")
                 connections += parse_connections(response).items()
-        return frozenset(
+        counts: Counter[str] = Counter()
+        for (backend, name), count in connections:
+            if count and not desired.has_task(backend, name):
+                counts[name] += count
+        # A connection with HTTP/2 may carry other requests beside a stream.
+        busy_ids = {
             parse_task_id(name)
-            for (backend, name), count in connections
-            if count and not desired.has_task(backend, name)
-        )
+            for name, count in counts.items()
+            if count != streams.get(name) or not is_http1_server(name)
+        }
+        task_ids = set(map(parse_task_id, counts))
+        return frozenset({*task_ids, *map(streams_marker, task_ids - busy_ids)})
 
     async def _delete_disabled_servers(self, now_s: float) -> None:
         """Delete servers that were disabled `_DELETION_DELAY_S` ago and have no connections."""

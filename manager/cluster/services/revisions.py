@@ -17,8 +17,10 @@ from manager.cluster.services.update import (
     manual_rollback_status,
     with_new_spec,
 )
+from manager.core.features import IMMEDIATE_ROLLBACKS, FeatureUnavailable
 from manager.core.objects.revision import Revision
 from manager.core.objects.service import Service
+from manager.core.orchestrator.immediate import make_immediate
 from manager.core.revisions import record_revision, revisions_of
 from manager.core.rollout.changes import (
     active_rollout,
@@ -82,11 +84,14 @@ async def roll_back_to_revision(
     number: int,
     principal: Principal,
     restores_secrets: bool | None = None,
+    *,
+    is_immediate: bool = False,
 ) -> ServiceUpdateResponse:
     """Roll a service back to an earlier revision, following its rollback config.
 
     The replica count and the service's labels, other than task labels, are preserved.
     restores_secrets: whether secrets return to the revision's versions; None for the default.
+    is_immediate: replace all tasks at once, and wait for no delay or stream of the old ones.
     Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken, UntrustedImage.
     """
     image = await admit_revision(env, await find_current_service(env, ref), number)
@@ -98,6 +103,10 @@ async def roll_back_to_revision(
             with_revision(tx, service, number, image, use_present_secrets=keeps),
             update_status=manual_rollback_status(tx.now_ns),
         )
+        if is_immediate:
+            if tx.schema < IMMEDIATE_ROLLBACKS.schema:
+                raise FeatureUnavailable(IMMEDIATE_ROLLBACKS)
+            updated = make_immediate(updated)
         rollout = active_rollout(tx, service.id)
         if rollout is not None and service.spec == updated.spec:
             return ServiceUpdateResponse()  # already in progress

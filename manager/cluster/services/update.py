@@ -60,7 +60,8 @@ from manager.gateway.core.warnings import iter_gateway_warnings, iter_outage_war
 from manager.secrets.core.kept_versions import describe_kept_secrets, find_rollback_spec
 from manager.secrets.core.references import describe_older_versions, without_versions
 from manager.secrets.expiry.core.expiry import describe_expired_references
-from manager.stacks.core.order import explain_no_overlap, has_default_order, keep_unset_order
+from manager.stacks.core.history import has_new_defaults
+from manager.stacks.core.order import keep_unset_order, overlaps_by_default
 from manager.trust.admission import ImageChange, admit_image
 from process.times import to_api_time
 
@@ -90,7 +91,7 @@ async def update_service(
     """
     sent = _restore_hidden_values(env, ref, version, spec)
     spec = normalize_spec(sent)
-    if has_default_order(env.store.view(), spec):
+    if has_new_defaults(env.store.view(), spec):
         spec = keep_unset_order(spec, sent)
     matches = env.store.view().services.lookup(ref)
     warnings = check_service_spec(
@@ -173,7 +174,11 @@ def store_update(
         *_warn_if_blocked(tx, stored),
         *list_address_warnings(stored.spec, tx.nodes),
         *([] if is_on_ingress(service.spec) else list_ingress_warnings(stored.spec, tx.networks)),
-        *([] if _overlaps(tx, stored) else iter_outage_warnings(service.spec, stored.spec)),
+        *(
+            []
+            if overlaps_by_default(tx, stored)
+            else iter_outage_warnings(service.spec, stored.spec)
+        ),
         *iter_gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),
     ]
 
@@ -184,12 +189,6 @@ def check_replacement(tx: Transaction, service: Service, spec: ServiceSpec) -> l
     check_references(tx, spec)
     check_ports(tx, spec, service.id)
     return check_certificate(tx, spec, service)
-
-
-def _overlaps(tx: Transaction, service: Service) -> bool:
-    return has_default_order(tx, service.spec) and not explain_no_overlap(
-        tx, with_safe_order(tx, service)
-    )
 
 
 def _warn_if_blocked(tx: Transaction, service: Service) -> list[str]:

@@ -67,5 +67,7 @@ class Service(StoredObject, frozen=True, kw_only=True):
     """Read it with `get_owner`."""
     confinement: Confinement = Confinement.NONE
     """Nodes apply it to the volumes and images of tasks, which managers do not know."""
+    immediate_rollback_at: str = ""
+    """The `StartedAt` of the last rollback that was immediate."""
     started_releases: list[str] = field(default_factory=list)
     """The last releases that ran, if the service has dependencies: see core/releases.py."""

@@ -47,6 +47,11 @@ def explain_blocked_update(view: View | Transaction, service: Service) -> str:
     return _explain_volume(view, service, sample) or _explain_full_nodes(view, service, sample)
 
 
+def explain_lack_of_room(view: View | Transaction, service: Service) -> str:
+    """Return what an old task does that leaves no node for a task beside it; "" if one has room."""
+    return _find_conflict(view, service, build_sample_task(service))
+
+
 def _explain_volume(view: View | Transaction, service: Service, sample: Task) -> str:
     if list_cluster_mounts(sample.spec):
         from manager.volumes.core import placement  # noqa: PLC0415 - off in most clusters
@@ -58,6 +63,13 @@ def _explain_volume(view: View | Transaction, service: Service, sample: Task) ->
 
 
 def _explain_full_nodes(view: View | Transaction, service: Service, sample: Task) -> str:
+    cause = _find_conflict(view, service, sample)
+    is_global = service.spec.Mode.Global is not None
+    remedy = "use --update-order stop-first" + ("" if is_global else ", or add a node")
+    return cause and f"{_BLOCKED} {cause}: {remedy}"
+
+
+def _find_conflict(view: View | Transaction, service: Service, sample: Task) -> str:
     ports = host_ports(sample.endpoint.Spec.Ports)
     requirements = replace(build_requirements(sample), ports=ports)
     pipeline = FilterPipeline(requirements)
@@ -74,10 +86,7 @@ def _explain_full_nodes(view: View | Transaction, service: Service, sample: Task
             conflict = _describe_conflict(requirements, info)
             info.remove(outdated[node.id].id)
             cause = conflict if pipeline.has_capacity(info) else ""
-    if not cause:
-        return ""
-    remedy = "use --update-order stop-first" + ("" if is_global else ", or add a node")
-    return f"{_BLOCKED} {cause}: {remedy}"
+    return cause
 
 
 def _find_outdated_tasks(view: View | Transaction, service: Service) -> dict[str, Task]:

@@ -7,9 +7,12 @@ The defaults are those of the `docker service create` flags, which the API also 
 from __future__ import annotations
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from api.types.services import FailureAction, ServiceSpec, UpdateConfig, UpdateOrder
 from api.types.tasks import RestartCondition, RestartPolicy, TaskSpec
+from manager.core.objects.service import Service
+from manager.core.orchestrator.immediate import is_immediate
 from manager.core.service_spec import MONITOR_NS, RESTART_DELAY_NS
 
 SECOND_NS = 10**9
@@ -73,4 +76,19 @@ def update_policy(
         config.MaxFailureRatio,
         overlaps or config.Order == UpdateOrder.START_FIRST,
         overlaps,
+    )
+
+
+def get_service_policy(
+    service: Service, *, is_rollback: bool, overlaps_by_default: bool = False
+) -> UpdateSettings:
+    """Return the policy of a stored service, whose rollback may be immediate."""
+    policy = update_policy(
+        service.spec, is_rollback=is_rollback, overlaps_by_default=overlaps_by_default
+    )
+    if not is_rollback or not is_immediate(service):
+        return policy
+    is_start_first = policy.is_start_first or overlaps_by_default
+    return replace(
+        policy, parallelism=0, delay_ns=0, is_start_first=is_start_first, may_stop_first=True
     )

@@ -25,7 +25,7 @@ from manager.core.orchestrator.actions import (
     ReloadTask,
     SetDesiredState,
 )
-from manager.core.orchestrator.defaults import UpdateSettings, update_policy
+from manager.core.orchestrator.defaults import UpdateSettings, get_service_policy
 from manager.core.orchestrator.dirty import SideClassifier
 from manager.core.orchestrator.new_task import new_task
 from manager.core.orchestrator.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
@@ -164,8 +164,8 @@ class ServiceDraft:
     def get_update_policy(self, *, is_rollback: bool = False) -> UpdateSettings:
         """Return the service's policy for updates or rollbacks, with its stack's default order."""
         overlaps = self.view.overlaps_by_default
-        return update_policy(
-            self.service.spec, is_rollback=is_rollback, overlaps_by_default=overlaps
+        return get_service_policy(
+            self.service, is_rollback=is_rollback, overlaps_by_default=overlaps
         )
 
     def initial_state(self, slot: Iterable[Task]) -> TaskState:

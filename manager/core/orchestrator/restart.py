@@ -29,7 +29,7 @@ from manager.core.orchestrator.view import (
 )
 from manager.core.service_spec import stop_grace_ns
 from manager.drain.core.lifecycle import is_drain_replacement, may_stay_during_drain
-from manager.gateway.core.drain import get_max_drain_ns
+from manager.gateway.core.stop_delay import get_max_drain_ns
 from process.backoff import Backoff
 from process.times import from_api_time
 

@@ -26,7 +26,7 @@ from manager.core.completion import has_completed
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import RollBack, SetUpdateStatus
-from manager.core.orchestrator.defaults import UpdateSettings, update_policy
+from manager.core.orchestrator.defaults import UpdateSettings, get_service_policy
 from manager.core.orchestrator.dirty import needs_update
 from manager.core.orchestrator.draft import ServiceDraft, slot_order
 from manager.core.orchestrator.handover import (
@@ -84,7 +84,7 @@ def get_running_update(service: Service) -> RunningUpdate | None:
     status = service.update_status
     if status is None or status.CompletedAt or status.State not in _UPDATING_STATES:
         return None
-    policy = update_policy(service.spec, is_rollback=status.State == UpdateState.ROLLBACK_STARTED)
+    policy = get_service_policy(service, is_rollback=status.State == UpdateState.ROLLBACK_STARTED)
     return RunningUpdate(service.spec_version, from_api_time(status.StartedAt or ""), policy)
 
 
@@ -160,7 +160,7 @@ def _include_next_slots(draft: ServiceDraft) -> None:
     outdated = draft.omitted.outdated
     if outdated and not is_update_paused(draft.service):
         running = get_running_update(draft.service)
-        policy = running.policy if running else update_policy(draft.service.spec, is_rollback=False)
+        policy = running.policy if running else draft.get_update_policy()
         draft.include(nsmallest(policy.parallelism, outdated) if policy.parallelism else outdated)
 
 

@@ -45,6 +45,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "owner": 3,
         "confinement": 3,
         "started_releases": 4,
+        "immediate_rollback_at": 4,
     },
     Secret: {"records": 3, "last_removed_number": 3, "owner": 3, "removed_values": 4},
     Config: {"records": 3, "last_removed_number": 3, "owner": 3},

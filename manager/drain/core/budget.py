@@ -16,6 +16,7 @@ from api.label_values import unquote
 from api.types.services import ServiceSpec
 from manager.core.objects.task import Task
 from manager.core.orchestrator.draft import ServiceDraft
+from manager.core.orchestrator.immediate import is_rushed
 from manager.core.orchestrator.move import MOVE_TIMEOUT_NS
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_up
@@ -68,7 +69,7 @@ def count_update_stops(draft: ServiceDraft) -> int | None:
     A budget of 0 counts as 1, since the user has asked for an update that stops tasks first.
     """
     budget = get_budget(draft.service.spec)
-    if budget is None:
+    if budget is None or is_rushed(draft.service):
         return None
     unavailable = _list_unavailable(draft, draft.slots().values())
     return max(budget, 1) - len(unavailable) - len(draft.omitted.starting)

@@ -16,14 +16,17 @@ from manager.core.objects.rollout import Rollout
 from manager.core.rollout.machine import Verdict
 from manager.core.rollout.results import CheckResult, CheckState
 from manager.gateway.core.comparison import ErrorComparison, LatencyComparison
-from manager.gateway.core.criteria import ERRORS, LATENCY, read_criteria
+from manager.gateway.core.criteria import ERRORS, LATENCY, STATUSES, read_criteria
 from manager.gateway.core.histogram import count_responses
 from manager.gateway.core.limits import RequestLimit, build_limits
 from manager.gateway.core.request_counts import RequestCounter, RolloutRequestCounts
 from manager.gateway.core.split import current_period, is_period_of, is_sticky
+from manager.gateway.core.statuses import StatusComparison
 
 _FULL_WEIGHT: Final = 100
 _LATENCY_BATCH_NS: Final = 10**9
+
+_Check = ErrorComparison | StatusComparison | LatencyComparison | RequestLimit
 
 
 class RequestAnalyzer:
@@ -79,7 +82,7 @@ class RequestAnalyzer:
         for limit in self._limits:
             if is_warmed_up or not limit.latency_ms:
                 limit.add(canary)
-        self._compare_errors(node_id, batch)
+        self._compare_responses(node_id, batch, now_ns)
         if is_warmed_up:
             self._compare_latency(batch, now_ns)
 
@@ -117,6 +120,7 @@ class RequestAnalyzer:
 
     def _reset_comparisons(self) -> None:
         self._errors = ErrorComparison(is_sticky=is_sticky(self._labels))
+        self._statuses = StatusComparison(is_sticky=is_sticky(self._labels))
         self._latency = LatencyComparison()
 
     def _start_period(self) -> None:
@@ -140,15 +144,17 @@ class RequestAnalyzer:
             for new in build_limits(self._criteria)
         ]
 
-    def _compare_errors(self, node_id: str, batch: RolloutRequestCounts) -> None:
-        """Compare errors per node, so that a faulty node affects both sides equally."""
+    def _compare_responses(self, node_id: str, batch: RolloutRequestCounts, now_ns: int) -> None:
+        """Compare responses per node, so that a faulty node affects both sides equally."""
         if self._is_canary_only(batch):
             self._errors.add_canary_only(batch.canary, self.counter.total.stable)
+            self._statuses.add_canary_only(batch.canary, self.counter.total.stable, now_ns)
             return
         pending = self._unpaired_batches.setdefault(node_id, RolloutRequestCounts())
         pending.add(batch)
         if all(side.requests or side.abandoned for side in (pending.canary, pending.stable)):
             self._errors.add(pending.canary, pending.stable)
+            self._statuses.add(pending.canary, pending.stable)
             del self._unpaired_batches[node_id]
 
     def _compare_latency(self, batch: RolloutRequestCounts, now_ns: int) -> None:
@@ -173,14 +179,16 @@ class RequestAnalyzer:
         has_replaced_stable = self.rollout.is_single_node and not batch.stable.requests
         return has_replaced_stable or self.rollout.share == _FULL_WEIGHT
 
-    def _iter_checks(self) -> Iterator[ErrorComparison | LatencyComparison | RequestLimit]:
+    def _iter_checks(self) -> Iterator[_Check]:
         if ERRORS in self._criteria.compared:
             yield self._errors
         if LATENCY in self._criteria.compared:
             yield self._latency
+        if STATUSES in self._criteria.compared and self._statuses.has_data:
+            yield self._statuses
         yield from self._limits
 
-    def _list_failing_checks(self) -> list[ErrorComparison | LatencyComparison | RequestLimit]:
+    def _list_failing_checks(self) -> list[_Check]:
         return [check for check in self._iter_checks() if check.is_failing]
 
     def _min_requests(self) -> int:

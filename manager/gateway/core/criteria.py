@@ -24,6 +24,7 @@ WARM_UP: Final = "skep.rollout.warm-up"
 
 ERRORS: Final = "errors"
 LATENCY: Final = "latency"
+STATUSES: Final = "statuses"
 
 _OFF: Final = frozenset({"off", "false", "no", "none"})
 _ON: Final = frozenset({"on", "true", "yes"})
@@ -48,7 +49,7 @@ class Criteria(Struct, frozen=True, kw_only=True):
     warm_up_ns: how long latencies are ignored at the start of each step.
     """
 
-    compared: frozenset[str] = frozenset({ERRORS, LATENCY})
+    compared: frozenset[str] = frozenset({ERRORS, LATENCY, STATUSES})
     max_error_percent: float | None = None
     latency_limits: tuple[LatencyLimit, ...] = ()
     min_requests: int = 20
@@ -76,13 +77,20 @@ def read_criteria(labels: Mapping[str, str]) -> Criteria:
     return Criteria(**fields)
 
 
+def names_statuses(spec: ServiceSpec) -> bool:
+    """Return whether the label has the value that release 0.3.0 would not know."""
+    return STATUSES in spec.Labels.get(COMPARE, "").lower()
+
+
 def _parse_compared(text: str) -> frozenset[str]:
     if text in _OFF:
         return frozenset()
-    choices = frozenset({ERRORS, LATENCY})
+    choices = Criteria().compared
     names = choices if text in _ON else frozenset(map(str.strip, text.split(",")))
     if not names <= choices:
-        raise _invalid_value_error(COMPARE, text, "errors, latency, both with a comma, or off")
+        raise _invalid_value_error(
+            COMPARE, text, "errors, latency, statuses, several with commas, or off"
+        )
     return names
 
 

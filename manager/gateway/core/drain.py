@@ -5,15 +5,23 @@ from __future__ import annotations
 from msgspec import Struct
 
 from api.compatibility import TRAEFIK_DELAY
-from api.types.services import ServiceSpec
+from api.types.services import UpdateState
 from api.types.tasks import TaskState
 from manager.core.compatibility import is_withheld
 from manager.core.objects.service import Service
+from manager.core.orchestrator.immediate import is_immediate
 from manager.core.store.query import View
-from manager.gateway.core.labels import http_settings
+from manager.gateway.core.labels import DRAIN, http_settings
 from manager.gateway.core.stop_delay import get_stop_delay_ns
+from manager.stacks.core.history import has_new_defaults
 
 _NS_PER_S = 1e9
+_IMMEDIATE_DRAIN_NS = 2 * 10**9
+_ROLLBACK_STATES = (
+    UpdateState.ROLLBACK_STARTED,
+    UpdateState.ROLLBACK_PAUSED,
+    UpdateState.ROLLBACK_COMPLETED,
+)
 
 
 class DrainPolicy(Struct, frozen=True):
@@ -21,10 +29,12 @@ class DrainPolicy(Struct, frozen=True):
 
     delay_s: the minimum duration, since an external proxy may still send requests to the task.
     timeout_s: the maximum time to wait for the gateways' in-flight requests.
+    waits_for_streams: WebSockets and event streams count as in-flight requests.
     """
 
     delay_s: float = 0.0
     timeout_s: float = 0.0
+    waits_for_streams: bool = True
 
     def is_finished(self, elapsed_s: float, *, has_requests: bool) -> bool:
         """Return whether the task may stop."""
@@ -42,18 +52,21 @@ def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
     if task is None or service is None or task.one_off or task.desired_state <= TaskState.RUNNING:
         return DrainPolicy()
     settings = http_settings(service.spec.Labels)
+    status = service.update_status
+    is_rollback = status is not None and status.State in _ROLLBACK_STATES
+    is_rolled_back = is_rollback and task.spec_version != service.spec_version
+    if is_rolled_back and is_immediate(service):
+        timeout_ns = 0 if settings is None else min(settings.drain_ns, _IMMEDIATE_DRAIN_NS)
+        return DrainPolicy(timeout_s=timeout_ns / _NS_PER_S, waits_for_streams=False)
     has_default = not is_withheld(view, TRAEFIK_DELAY)
     delay_ns = 0 if service.is_removed else get_stop_delay_ns(service.spec, has_default=has_default)
     return DrainPolicy(
         delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / _NS_PER_S,
         timeout_s=0 if settings is None else settings.drain_ns / _NS_PER_S,
+        waits_for_streams=settings is None
+        or DRAIN in service.spec.Labels
+        or not (is_rolled_back or has_new_defaults(view, service.spec)),
     )
-
-
-def get_max_drain_ns(spec: ServiceSpec) -> int:
-    """Return the longest time for which a service's task keeps running after it is told to stop."""
-    settings = http_settings(spec.Labels)
-    return max(get_stop_delay_ns(spec), 0 if settings is None else settings.drain_ns)
 
 
 def _is_outage(view: View, service: Service) -> bool:

@@ -26,7 +26,8 @@ class Evidence:
     and the cap keeps a single burst from deciding the test.
     """
 
-    def __init__(self, max_gain: float = inf) -> None:
+    def __init__(self, max_gain: float = inf, threshold: float = THRESHOLD) -> None:
+        self._threshold = threshold
         self._max_gain = max_gain
         self._log_values = [-inf] * len(_ODDS_RATIOS)
         self._stake_counts = [0] * len(_ODDS_RATIOS)
@@ -35,7 +36,7 @@ class Evidence:
     @property
     def is_conclusive(self) -> bool:
         """Whether the null hypothesis is rejected."""
-        return self.value >= THRESHOLD
+        return self.value >= self._threshold
 
     def add(self, hits: float, trials: float, probability: float) -> None:
         """Add a batch of trials. A conclusive test stays conclusive."""

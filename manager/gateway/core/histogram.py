@@ -13,11 +13,13 @@ def compute_increase(count: RequestCount, earlier: RequestCount) -> RequestCount
     """Return the difference between two readings of a cumulative count, clamped at zero."""
     requests = max(count.requests - earlier.requests, 0)
     buckets = zip_longest(count.latencies, earlier.latencies, fillvalue=0)
+    statuses = zip_longest(count.statuses, earlier.statuses, fillvalue=0)
     return RequestCount(
         requests,
         min(max(count.errors - earlier.errors, 0), requests),
         tuple([current - previous if current > previous else 0 for current, previous in buckets]),
         max(count.abandoned - earlier.abandoned, 0),
+        tuple([max(current - previous, 0) for current, previous in statuses]),
     )
 
 

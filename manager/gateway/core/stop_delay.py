@@ -11,6 +11,7 @@ from typing import Final
 from api.cluster_errors import InvalidSpec
 from api.label_values import label_error, parse_duration, unquote
 from api.types.services import ServiceSpec
+from manager.gateway.core.labels import http_settings
 from manager.gateway.core.traefik_labels import traefik_labels
 
 LABEL: Final = "skep.stop-delay"
@@ -31,6 +32,12 @@ def get_stop_delay_ns(spec: ServiceSpec, *, has_default: bool = True) -> int:
         return delay_ns
     traefik = traefik_labels(spec.Labels) if has_default else None
     return _TRAEFIK_DELAY_NS if traefik is not None and traefik.routes_to_tasks else 0
+
+
+def get_max_drain_ns(spec: ServiceSpec) -> int:
+    """Return the longest time for which a service's task keeps running after it is told to stop."""
+    settings = http_settings(spec.Labels)
+    return max(get_stop_delay_ns(spec), 0 if settings is None else settings.drain_ns)
 
 
 def parse_stop_delay(spec: ServiceSpec) -> int | None:

@@ -12,6 +12,7 @@ from msgspec import Struct
 from api.types.nodes import NodeAvailability
 from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
+from manager.core.dispatcher.node_status import is_paused
 from manager.core.objects.node import IssuanceState
 from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
@@ -47,9 +48,9 @@ def check_quorum(voters: Sequence[Voter], *, has_leader: bool) -> Iterator[Findi
 
 
 def check_nodes(view: View) -> Iterator[Finding]:
-    """Report nodes that are down, and drains in progress."""
+    """Report nodes that are down or take no tasks, and drains in progress."""
     for node in view.nodes.scan():
-        if node.drain is None and is_up(node):
+        if node.drain is None and is_up(node) and not is_paused(node):
             continue
         subject = FindingSubject("node", node.display_name)
         is_unique = view.nodes.count(name=subject.name) == 1
@@ -64,6 +65,9 @@ def check_nodes(view: View) -> Iterator[Finding]:
             drain = describe_drain(view, node)
             message = drain.Message if drain.Tasks else "draining"  # a view may omit the tasks
             yield subject.report(Level.PROGRESS, "draining", message, f"skep node drain {ref}")
+        elif is_paused(node):
+            message = node.status.Message
+            yield subject.report(Level.WARNING, "node-paused", message, f"docker node ps {ref}")
 
 
 def check_versions(view: View) -> Iterator[Finding]:

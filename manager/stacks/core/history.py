@@ -8,7 +8,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from api.types.projects import StackProject
-from api.types.stacks import DeployState, StackDefaults, StackSettings
+from api.types.services import ServiceSpec
+from api.types.stacks import NAMESPACE_LABEL, DeployState, StackDefaults, StackSettings
 from manager.core.features import STACK_DEFAULTS
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision, StackSnapshot
@@ -48,6 +49,12 @@ def get_settings(view: View | Transaction, stack: str) -> StackSettings:
         IsNew=latest is None and not list_services(view, stack),
         Project=(latest and latest.project) or StackProject(),
     )
+
+
+def has_new_defaults(view: View | Transaction, spec: ServiceSpec) -> bool:
+    """Return whether a service belongs to a stack with the defaults of 0.4.0."""
+    stack = spec.Labels.get(NAMESPACE_LABEL)
+    return stack is not None and get_defaults(view, stack) is StackDefaults.V0_4
 
 
 def find_matching(

@@ -11,24 +11,33 @@ from msgspec.structs import replace
 from api.types.claims import VolumeUse, get_volume_use
 from api.types.gateway import PORT_LABEL
 from api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
-from api.types.stacks import NAMESPACE_LABEL, StackDefaults
+from api.types.stacks import NAMESPACE_LABEL
 from manager.claims.core.labels import is_stateful
 from manager.core.dependencies import find_service, parse_dependencies
 from manager.core.objects.service import Service
+from manager.core.orchestrator.defaults import update_policy
+from manager.core.orchestrator.immediate import is_rushed
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.scheduler.requirements import host_ports, list_cluster_mounts
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.drain.core import order as drain_order
 from manager.drain.core.order import takes_traffic
-from manager.stacks.core.history import get_defaults
+from manager.stacks.core.history import has_new_defaults
 from manager.stacks.core.members import list_services
 
 
-def has_default_order(view: View | Transaction, spec: ServiceSpec) -> bool:
-    """Return whether a service belongs to a stack whose defaults choose the order."""
-    stack = spec.Labels.get(NAMESPACE_LABEL)
-    return stack is not None and get_defaults(view, stack) is StackDefaults.V0_4
+def overlaps_by_default(view: View | Transaction, service: Service) -> bool:
+    """Return whether a service starts first without an order, or in an immediate rollback."""
+    spec = service.spec
+    if is_rushed(service):
+        parallelism = update_policy(spec, is_rollback=False).parallelism
+        # A rolling update runs tasks of both releases side by side too.
+        if has_several_replicas(spec) and 0 < parallelism < get_replicas(spec):
+            return not explain_conflict(view, service) or not explain_no_overlap(view, service)
+    elif not has_new_defaults(view, spec):
+        return False
+    return not explain_no_overlap(view, service)
 
 
 def keep_unset_order(normalized: ServiceSpec, sent: ServiceSpec) -> ServiceSpec:

@@ -48,6 +48,11 @@ def parse_task_id(server: str) -> str:
     return server.partition(":")[0]
 
 
+def is_http1_server(server: str) -> bool:
+    """Return whether each of a server's connections has one request at a time."""
+    return server.endswith(":h1")
+
+
 def list_side_tasks(route: ProxyRoute, side: Side) -> list[str]:
     """Return the ids of a route's stable or canary tasks."""
     canaries = set(route.http.split.canaries if route.http.split else ())

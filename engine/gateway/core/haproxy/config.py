@@ -200,6 +200,8 @@ backend requests
 stick-table type string len 200 size 100k store conn_cnt,conn_cur,gpc0,gpc1
 backend answers
 stick-table type string len 200 size 1m store conn_cnt,gpc0,gpc1
+backend streams
+stick-table type string len 200 size 100k expire 1m store conn_cur
 
 backend none
 

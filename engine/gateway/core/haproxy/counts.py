@@ -3,12 +3,14 @@
 table     key                         data
 requests  SERVICE/PERIOD/SIDE         conn_cnt: started; conn_cur: in progress; gpc0: logged;
                                       gpc1: answered with 5xx by HAProxy itself
-answers   BUCKET/SERVICE/PERIOD/SIDE  conn_cnt: answered by a task; gpc0: with an error;
+answers   KIND/SERVICE/PERIOD/SIDE    conn_cnt: answered by a task; gpc0: with an error;
                                       gpc1: logged
+streams   SERVER                      conn_cur: open WebSockets and event streams
 
 PERIOD changes with each canary weight, and is `NO_PERIOD` for a service that is counted outside a
 rollout. SIDE is `stable`, `canary`, or `chosen` for canary requests that matched a header, cookie
-or preview host. BUCKET is the index of a latency histogram bucket.
+or preview host. KIND is the index of a latency histogram bucket, a hyphen, and the status. A stream
+that a canary weight has routed is not in `streams`, since HAProxy has no counter left for it.
 
 If a task drops a request on a keep-alive connection, HAProxy closes the connection without running
 any rule or logging. Dropped requests are therefore counted as those that ended but were not logged.
@@ -20,16 +22,25 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Collection, Container, Iterator
+from http import HTTPStatus
 from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.gateway import RequestCount, ServiceRequests, Side, SideRequestCount
+from api.types.gateway import RequestCount, ServiceRequests, Side, SideRequestCount, StatusClass
 
 TABLES: Final = ("requests", "answers")
 SHOW_TABLES: Final = tuple(f"show table {table}" for table in TABLES)
 NO_PERIOD: Final = "steady"
+SHOW_STREAMS: Final = "show table streams"
 _ROW = re.compile(r" key=(\S+) (.*)")
+_STREAMS_ROW = re.compile(r" key=(\S+) .*conn_cur=(\d+)")
+_CLASSES: Final[dict[int, StatusClass]] = {
+    HTTPStatus.NOT_MODIFIED: StatusClass.SUCCESS,
+    HTTPStatus.UNAUTHORIZED: StatusClass.DENIED,
+    HTTPStatus.FORBIDDEN: StatusClass.DENIED,
+    HTTPStatus.NOT_FOUND: StatusClass.NOT_FOUND,
+}
 
 
 def parse_counts(
@@ -42,10 +53,12 @@ def parse_counts(
         unanswered = dropped + counters["gpc1"]
         counts[key] += RequestCount(unanswered, unanswered, (), counters["gpc0"] - counters["gpc1"])
     for key, counters in _parse_rows(responses_table, services):
-        # The row counts the responses of one latency bucket, whose index is `key[0]`.
-        latencies = (0,) * int(key[0]) + (counters["conn_cnt"],)
+        bucket, _, status = key[0].partition("-")  # no status from the worker of an older release
+        responses = counters["conn_cnt"]
+        latencies = (0,) * int(bucket) + (responses,)
+        statuses = (0,) * _classify(int(status)) + (responses,) if status else ()
         counts[key[1:]] += RequestCount(
-            counters["conn_cnt"], counters["gpc0"], latencies, -counters["gpc1"]
+            responses, counters["gpc0"], latencies, -counters["gpc1"], statuses
         )
     return tuple(
         SideRequestCount(
@@ -58,6 +71,21 @@ def parse_counts(
         for (service_id, period, side), count in sorted(counts.items())
         if period != NO_PERIOD and (count.requests or count.abandoned > 0)
     )
+
+
+def _classify(status: int) -> StatusClass:
+    if status in _CLASSES:
+        return _CLASSES[status]
+    if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        return StatusClass.SERVER_ERROR
+    if status >= HTTPStatus.BAD_REQUEST:
+        return StatusClass.CLIENT_ERROR
+    return StatusClass.REDIRECT if status >= HTTPStatus.MULTIPLE_CHOICES else StatusClass.SUCCESS
+
+
+def parse_streams(streams_table: str) -> dict[str, int]:
+    """Return the number of open streams by server, from the response to `SHOW_STREAMS`."""
+    return {server: int(count) for server, count in _STREAMS_ROW.findall(streams_table)}
 
 
 def parse_totals(requests_table: str, services: Collection[str]) -> tuple[ServiceRequests, ...]:

@@ -233,8 +233,12 @@ def _render_counting_rules() -> str:
     """Return the rules that fill the stick tables which `counts.py` parses."""
     faults = " ".join(map(str, GRPC_SERVER_FAULTS))
     return rf"""
+http-response track-sc0 srv_name table streams \
+    if {{ status 101 }} || {{ res.fhdr(content-type) -m beg -i text/event-stream }}
 http-response allow unless {{ sc1_tracked }}
-http-response track-sc2 date(0,us),sub(txn.start),map_int({LATENCIES},0),concat(/,txn.key) \
+http-response set-var(txn.status) status
+http-response track-sc2 \
+    date(0,us),sub(txn.start),map_int({LATENCIES},0),concat(-,txn.status),concat(/,txn.key) \
     table answers
 http-response set-var(txn.failed) sc2_inc_gpc0 \
     if {{ status ge 500 }} || {{ res.hdr_val(grpc-status) {faults} }}

@@ -10,7 +10,7 @@ import pytest
 from aiohttp import ClientError
 from msgspec.structs import replace
 
-from api.types.gateway import HostRule, Split
+from api.types.gateway import HostRule, Split, streams_marker
 from tests.integration.node.gateway.harness import GatewayHarness, raw_request, steady_load, until
 
 FORGED = {
@@ -155,3 +155,21 @@ async def test_removed_route_finishes_its_requests_and_closes_keepalive_connecti
         await harness.client.get(url)
     harness.release.set()
     assert await held == "a"
+
+
+async def test_draining_task_is_marked_once_it_has_only_streams(harness: GatewayHarness) -> None:
+    await harness.serve("a")
+    async with harness.client.ws_connect(harness.url("/socket")):
+        held = asyncio.create_task(harness.get("/hold"))
+        await until(lambda: harness.held)
+        await harness.serve("b")
+        assert await harness.proxy.list_draining_tasks() == {"a"}
+
+        harness.release.set()
+
+        async def has_only_streams() -> bool:
+            return await harness.proxy.list_draining_tasks() == {"a", streams_marker("a")}
+
+        await until(has_only_streams)
+        assert await held == "a"
+    await harness.wait_until_drained()

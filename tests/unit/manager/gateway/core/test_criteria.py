@@ -15,7 +15,7 @@ from manager.gateway.core.criteria import Criteria, LatencyLimit, read_criteria
     [
         ("compare", "Off", Criteria(compared=frozenset())),
         ("compare", "errors", Criteria(compared=frozenset({"errors"}))),
-        ("compare", "latency, errors", Criteria()),
+        ("compare", "latency, statuses, errors", Criteria()),
         ("max-errors", '"0.5 %"', Criteria(max_error_percent=0.5)),
         ("max-errors", "0", Criteria(max_error_percent=0)),
         ("max-latency", "600ms", Criteria(latency_limits=(LatencyLimit(99, 750),))),

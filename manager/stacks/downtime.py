@@ -1,0 +1,91 @@
+"""Foresee the gaps that a deploy or rollback leaves in the services that take traffic."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from api.types.hazards import Hazard, HazardKind
+from api.types.services import UpdateState
+from api.types.stacks import StackDefaults, TaskForecast
+from manager.core.dependencies import find_service, parse_dependencies
+from manager.core.dispatcher.network_members import is_target
+from manager.core.objects.service import Service
+from manager.core.orchestrator.blocked_update import explain_lack_of_room
+from manager.core.orchestrator.defaults import UpdateSettings, get_service_policy
+from manager.core.orchestrator.immediate import is_immediate
+from manager.core.rollout.changes import active_rollout
+from manager.core.store.transaction import Transaction
+from manager.drain.core import budget
+from manager.drain.core.order import takes_traffic
+from manager.stacks.changeset import Changeset
+from manager.stacks.core.members import list_services
+from manager.stacks.core.order import explain_conflict, explain_no_overlap, overlaps_by_default
+
+_START_FIRST: Final = "`order: start-first` under `deploy.{config}`"
+
+
+def list_downtime_hazards(
+    changeset: Changeset, forecasts: Mapping[str, TaskForecast]
+) -> Iterator[Hazard]:
+    """Yield a hazard for each service whose running tasks all stop before a new one starts."""
+    tx = changeset.tx
+    services = list_services(tx, changeset.stack)
+    needed_ids = {
+        target.id
+        for service in services
+        for dependency in parse_dependencies(service.spec)
+        if (target := find_service(tx, service.spec, dependency.name)) is not None
+    }
+    for service in services:
+        forecast = forecasts.get(service.spec.Name)
+        if forecast is None or not forecast.Replaced or service.job is not None:
+            continue
+        has_clients = takes_traffic(service.spec) or service.id in needed_ids
+        if not has_clients or active_rollout(tx, service.id) is not None:
+            continue
+        if (gap := _explain_gap(changeset, service, forecast)) is not None:
+            yield Hazard(
+                Kind=HazardKind.DOWNTIME.value,
+                Object=f"service {service.spec.Name}",
+                Message=f"requests fail until its new task runs: the old one stops first, {gap[0]}",
+                Remedy=gap[1],
+            )
+
+
+def _explain_gap(
+    changeset: Changeset, service: Service, forecast: TaskForecast
+) -> tuple[str, str] | None:
+    """Return why a service will have no running task for a while, and the remedy."""
+    tx, status = changeset.tx, service.update_status
+    is_rollback = status is not None and status.State == UpdateState.ROLLBACK_STARTED
+    overlaps = overlaps_by_default(tx, service)
+    policy = get_service_policy(service, is_rollback=is_rollback, overlaps_by_default=overlaps)
+    if not _replaces_all(tx, service, forecast, policy):
+        return None
+    if policy.is_start_first:
+        cause = explain_lack_of_room(tx, service) if policy.may_stop_first else ""
+        return (f"because it {cause}", "add a node, or make room on one") if cause else None
+    start_first = _START_FIRST.format(config="rollback_config" if is_rollback else "update_config")
+    if conflict := explain_conflict(tx, service):
+        remedy = "deploy when a short gap does no harm"
+        if conflict.startswith("it writes"):
+            remedy += f"; only if two tasks may write there at once, add {start_first}"
+        elif "host port" in conflict:
+            remedy = "publish the port without `mode: host`, or run a task on each of several nodes"
+        return f"because {conflict}", remedy
+    remedy = f"if two of its tasks may run at once, add {start_first}"
+    reason = explain_no_overlap(tx, service)
+    if not reason and changeset.defaults is StackDefaults.V0_3:
+        return "by the stack's defaults", f"deploy with `--defaults 0.4.0`, or add {start_first}"
+    return f"because {reason or 'its rollback order is stop-first'}", remedy
+
+
+def _replaces_all(
+    tx: Transaction, service: Service, forecast: TaskForecast, policy: UpdateSettings
+) -> bool:
+    """Return whether one batch takes all tasks that serve now."""
+    serving_count = sum(map(is_target, tx.tasks.by(service=service.id)))
+    limit = None if is_immediate(service) else budget.get_budget(service.spec)
+    batch_size = min(policy.parallelism or forecast.Replaced, forecast.Replaced)
+    return 0 < serving_count <= (batch_size if limit is None else min(batch_size, max(limit, 1)))
