@@ -374,6 +374,31 @@ CORRECTIONS: Final = (
         "says that it takes no new tasks",
     ),
     _for_all_levels(
+        "a stop-first update, rollback, rotation or drain",
+        "stops a task, and then looks for a node and pulls",
+        "stops a task once its replacement can start",
+    ),
+    _for_all_levels(
+        "`skep node drain` for a task that no other node can take",
+        "stops the task, and exits with 0",
+        "keeps it until the deadline, and exits with 6, unless the node has its data",
+    ),
+    _for_all_levels(
+        "a canary that answers with 3xx or 4xx where the old tasks do not",
+        "is promoted",
+        "fails the new check `statuses`",
+    ),
+    _for_all_levels(
+        "a WebSocket or event stream of a task that is rolled back, without `skep.http.drain`",
+        "delays the stop signal by 30 seconds",
+        "does not delay it",
+    ),
+    _for_all_levels(
+        "a node whose disk is full, or whose daemon restarts",
+        "is not reported",
+        "is a warning of `skep status`",
+    ),
+    _for_all_levels(
         "a change of autolock or of a node's role",
         "returns when it is stored",
         "returns when it has taken effect",

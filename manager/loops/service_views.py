@@ -8,7 +8,7 @@ from api.compatibility import DRAIN_ORDER
 from manager.access.core.placement import find_scope, restrict_nodes
 from manager.claims.core.homes import has_claims
 from manager.claims.core.labels import is_stateful
-from manager.claims.core.overlap import with_safe_order
+from manager.claims.core.overlap import starts_first_by_default, with_safe_order
 from manager.claims.core.placement import pin_to_claim
 from manager.core.compatibility import is_withheld
 from manager.core.dependencies import LABEL as DEPENDS_ON_LABEL
@@ -33,7 +33,6 @@ from manager.core.store.query import Rows, View
 from manager.core.store.tables import slot_key
 from manager.drain.core.lifecycle import is_moving_tasks
 from manager.stacks.core.history import has_new_defaults
-from manager.stacks.core.order import overlaps_by_default
 
 DEFAULT_HISTORY_LIMIT = 5
 """The default of `--task-history-limit`: terminated tasks kept for each replica."""
@@ -82,7 +81,7 @@ def build_service_view(
         may_store_crashes=view.schema >= FIELDS[Task]["crashes"],
         drains_stop_first=is_withheld(view, DRAIN_ORDER),
         may_hand_over=view.schema >= FIELDS[Task]["replaced_task_id"],
-        overlaps_by_default=is_guarded and overlaps_by_default(view, service),
+        overlaps_by_default=is_guarded and starts_first_by_default(view, service),
         waits_for_ports=is_guarded and any(port.Protocol in ("", "tcp") for port in ports),
         pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
         has_claims=has_claims(view, service),

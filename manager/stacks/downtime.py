@@ -8,6 +8,11 @@ from typing import Final
 from api.types.hazards import Hazard, HazardKind
 from api.types.services import UpdateState
 from api.types.stacks import StackDefaults, TaskForecast
+from manager.claims.core.overlap import (
+    find_exclusive_source,
+    starts_first_by_default,
+    with_safe_order,
+)
 from manager.core.dependencies import find_service, parse_dependencies
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.service import Service
@@ -20,9 +25,10 @@ from manager.drain.core import budget
 from manager.drain.core.order import takes_traffic
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.members import list_services
-from manager.stacks.core.order import explain_conflict, explain_no_overlap, overlaps_by_default
+from manager.stacks.core.order import explain_conflict, explain_no_overlap
 
 _START_FIRST: Final = "`order: start-first` under `deploy.{config}`"
+_IF_SHARED: Final = "only if two tasks may write there at once (never for a database)"
 
 
 def list_downtime_hazards(
@@ -58,8 +64,9 @@ def _explain_gap(
 ) -> tuple[str, str] | None:
     """Return why a service will have no running task for a while, and the remedy."""
     tx, status = changeset.tx, service.update_status
+    service = with_safe_order(tx, service)
     is_rollback = status is not None and status.State == UpdateState.ROLLBACK_STARTED
-    overlaps = overlaps_by_default(tx, service)
+    overlaps = starts_first_by_default(tx, service)
     policy = get_service_policy(service, is_rollback=is_rollback, overlaps_by_default=overlaps)
     if not _replaces_all(tx, service, forecast, policy):
         return None
@@ -67,10 +74,16 @@ def _explain_gap(
         cause = explain_lack_of_room(tx, service) if policy.may_stop_first else ""
         return (f"because it {cause}", "add a node, or make room on one") if cause else None
     start_first = _START_FIRST.format(config="rollback_config" if is_rollback else "update_config")
-    if conflict := explain_conflict(tx, service):
+    source = find_exclusive_source(tx, service)
+    if conflict := explain_conflict(tx, service) or (
+        source and f"it writes to the volume {source}"
+    ):
+        has_homes = changeset.defaults is StackDefaults.V0_4
         remedy = "deploy when a short gap does no harm"
-        if conflict.startswith("it writes"):
-            remedy += f"; only if two tasks may write there at once, add {start_first}"
+        if conflict.startswith("it writes to the volume") and has_homes:
+            remedy += f"; {_IF_SHARED}, give the volume the label skep.volume=shared"
+        elif conflict.startswith("it writes") and not source:
+            remedy += f"; {_IF_SHARED}, add {start_first}"
         elif "host port" in conflict:
             remedy = "publish the port without `mode: host`, or run a task on each of several nodes"
         return f"because {conflict}", remedy

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from api.access.principal import SYSTEM
-from api.types.containers import Mount
+from api.types.containers import Mount, VolumeOptions
 from api.types.services import ServiceSpec, UpdateConfig
 from api.types.stacks import StackDefaults, StackDeployRequest, StackRollbackRequest, StackSpec
 from api.types.tasks import PORT_TIMEOUT_LABEL, Placement, TaskState
@@ -27,6 +27,7 @@ WRITER = with_container(WEB, Mounts=VOLUME)
 DB = replace(spec(replicas(1)), Name="shop_db")
 WORKER = replace(WRITER, Name="shop_worker", EndpointSpec=None)
 NEEDS_DB = {"skep.depends_on": "db"}
+SHARED = VolumeOptions(Labels={"skep.volume": "shared"})
 HTTP = {"skep.http.port": "80"}
 
 
@@ -74,9 +75,14 @@ def shop() -> Iterator[Shop]:
         ([replace(WEB, UpdateConfig=UpdateConfig(Parallelism=1, Delay=SECOND_NS))], ""),
         ([replace(WRITER, Mode=replicas(2))], ""),
         ([replace(WRITER, Labels=NEEDS_DB), WORKER, DB], ""),
+        ([with_container(WEB, Mounts=[replace(VOLUME[0], VolumeOptions=SHARED)])], ""),
+        ([WRITER, WORKER], "it writes to the volume data"),
         ([WRITER], "it writes to the volume data"),
         ([WRITER, replace(WORKER, Labels={"skep.depends_on": "web"})], "it writes to the volume"),
-        ([with_container(WEB, Mounts=[Mount(Source="/srv", Target="/srv")])], "it writes to /srv"),
+        (
+            [with_container(WEB, Mounts=[Mount(Source="/srv", Target="/srv")])],
+            "it writes to /srv",
+        ),
         ([replace(WEB, EndpointSpec=HOST_PORT)], "it has the host port 80/tcp"),
         ([replace(WEB, UpdateConfig=UpdateConfig(Order="stop-first"))], "order is stop-first"),
         ([replace(WEB, Labels={"skep.drain.order": "stop-first"})], "skep.drain.order"),

@@ -21,7 +21,7 @@ from manager.claims.core.mounts import DataKind, DataMount, describe_data
 from manager.core.objects.service import Service
 from manager.core.orchestrator.defaults import DEFAULT_UPDATE
 from manager.core.rollout.policy import Strategy, parse_rollout_policy
-from manager.stacks.core.order import find_shared_sources, has_several_replicas
+from manager.stacks.core.order import find_shared_sources, has_several_replicas, overlaps_by_default
 
 
 def with_safe_order(state: State, service: Service) -> Service:
@@ -39,6 +39,11 @@ def with_safe_order(state: State, service: Service) -> Service:
     return replace(
         service, spec=replace(service.spec, UpdateConfig=update, RollbackConfig=rollback)
     )
+
+
+def starts_first_by_default(state: State, service: Service) -> bool:
+    """Return `overlaps_by_default`, unless the service's data allows only one writer."""
+    return overlaps_by_default(state, service) and not find_exclusive_source(state, service)
 
 
 def find_exclusive_source(state: State, service: Service) -> str:

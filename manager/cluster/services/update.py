@@ -25,7 +25,7 @@ from api.types.services import (
     UpdateStatus,
 )
 from manager.autoscale.core.count import is_count_change, keep_count, resolve_count, without_count
-from manager.claims.core.overlap import check_overlap, with_safe_order
+from manager.claims.core.overlap import check_overlap, starts_first_by_default
 from manager.claims.core.warnings import list_update_warnings
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import (
@@ -61,7 +61,7 @@ from manager.secrets.core.kept_versions import describe_kept_secrets, find_rollb
 from manager.secrets.core.references import describe_older_versions, without_versions
 from manager.secrets.expiry.core.expiry import describe_expired_references
 from manager.stacks.core.history import has_new_defaults
-from manager.stacks.core.order import keep_unset_order, overlaps_by_default
+from manager.stacks.core.order import keep_unset_order
 from manager.trust.admission import ImageChange, admit_image
 from process.times import to_api_time
 
@@ -176,7 +176,7 @@ def store_update(
         *([] if is_on_ingress(service.spec) else list_ingress_warnings(stored.spec, tx.networks)),
         *(
             []
-            if overlaps_by_default(tx, stored)
+            if starts_first_by_default(tx, stored)
             else iter_outage_warnings(service.spec, stored.spec)
         ),
         *iter_gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),

@@ -6,6 +6,8 @@ every later change of the service, also by `docker service update`.
 
 from __future__ import annotations
 
+from typing import Final
+
 from msgspec.structs import replace
 
 from api.types.claims import VolumeUse, get_volume_use
@@ -25,6 +27,9 @@ from manager.drain.core import order as drain_order
 from manager.drain.core.order import takes_traffic
 from manager.stacks.core.history import has_new_defaults
 from manager.stacks.core.members import list_services
+
+_CLOCK_FILES: Final = ("/etc/localtime", "/etc/timezone")
+"""Compose files often mount them without `ro`."""
 
 
 def overlaps_by_default(view: View | Transaction, service: Service) -> bool:
@@ -81,7 +86,7 @@ def explain_conflict(view: View | Transaction, service: Service) -> str:
     container = spec.TaskTemplate.ContainerSpec
     shared = find_shared_sources(view, service) if container and container.Mounts else set()
     for mount in container.Mounts if container else ():
-        if get_volume_use(mount) is VolumeUse.SHARED:
+        if get_volume_use(mount) is VolumeUse.SHARED or mount.Source in _CLOCK_FILES:
             continue
         is_volume = mount.Type.lower() == "volume"
         is_unnamed = is_volume and not mount.Source and mount.ReadOnly is not True
