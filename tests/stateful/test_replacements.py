@@ -14,6 +14,7 @@ from manager.cluster.tasks.render import to_api
 from manager.core.dispatcher.node_status import mark_paused
 from manager.core.objects.task import Task
 from manager.overview.core.deploys import check_update
+from manager.overview.core.tasks import check_credentials
 from tests.stateful.cluster import NODES
 from tests.stateful.specs import with_container
 from tests.stateful.test_drains import HOST_PORT, VOLUME, Operator
@@ -202,6 +203,21 @@ def test_ending_lease_stops_no_task_that_cannot_be_replaced(cluster: Operator) -
 
     assert serving == [old.id]
     assert [task.id != old.id for task in cluster.running()] == [True]
+
+
+def test_status_names_what_the_successor_for_an_ending_lease_waits_for(cluster: Operator) -> None:
+    cluster.create(spec(replicas(1), Placement=ON_W1))
+    cluster.set_availability("w1", "pause")
+
+    async def end_leases() -> None:
+        cluster.agents["w1"].end_leases()
+
+    cluster.call(end_leases())
+    cluster.wait(5)
+
+    (finding,) = check_credentials(cluster.view, cluster.service())
+    assert "its replacement cannot start: no suitable node" in finding.Message
+    assert list_images(cluster) == ["a"]
 
 
 def test_drain_keeps_a_task_without_another_node_until_the_deadline(cluster: Operator) -> None:

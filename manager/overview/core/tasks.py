@@ -129,12 +129,16 @@ def _list_slot_tasks(view: View, service: Service, slots: Collection[int]) -> li
 
 
 def check_credentials(view: View, service: Service) -> list[Finding]:
-    """Report running tasks whose node cannot renew their leases or identity tokens."""
-    errors = [
-        task.status.Err
-        for task in view.tasks.by(service=service.id)
-        if task.status.Err and is_healthy(task) and task.desired_state <= TaskState.COMPLETE
-    ]
+    """Report running tasks whose node cannot renew their credentials, or that await a successor."""
+    tasks = view.tasks.by(service=service.id)
+    healthy = {t.id: t for t in tasks if is_healthy(t) and t.desired_state <= TaskState.COMPLETE}
+    by_task = {
+        task.ending_task_id: f"its replacement cannot start: {task.status.Err}"
+        for task in sorted(tasks, key=lambda task: task.meta.created_ns)
+        if task.status.Err and task.ending_task_id in healthy
+    }
+    by_task |= {task.id: task.status.Err for task in healthy.values() if task.status.Err}
+    errors = [*by_task.values()]
     if expired := [error for error in errors if CREDENTIALS_EXPIRED in error]:
         level, message = Level.ERROR, f"{len(expired)} of its tasks lack credentials: {expired[0]}"
     elif errors:

@@ -70,7 +70,7 @@ def build_entry(task: Task, service: Service, node: Node | None) -> TaskEntry:
         is_running=is_latest_run and counts_as_running(task, node),
         is_desired=is_node_up and counts_as_desired(task),
         is_steady=task.desired_state < TaskState.REMOVE and is_steady(task, is_node_up=is_node_up),
-        has_running_error=bool(error) and state is TaskState.RUNNING,
+        has_running_error=bool(error) and (state is TaskState.RUNNING or bool(task.ending_task_id)),
         reservation=get_resources(task)[0] if should_run and is_node_up else _NO_RESOURCES,
     )
 
