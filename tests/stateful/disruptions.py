@@ -76,7 +76,7 @@ def _must_wait(view: View, task: Task) -> bool:
         view.schema >= 4
         and task.status.State is TaskState.RUNNING
         and _may_stay(view, task)
-        and (not is_drained or (waits_in_drain and not mounts))
+        and (not is_drained or (waits_in_drain and not mounts and not task.status.UnnamedVolumes))
         and not any(mount.Type == "cluster" for mount in mounts)
         and (rollout is None or rollout.is_global)  # its end removes one of a slot's two sides
     )
