@@ -2,7 +2,7 @@
 
     core/mounts.py       lists the mounts that hold data; core/labels.py reads `skep.stateful`
     core/homes.py        finds a slot's claims, and its sharers; `has_home` says if data is safe
-    core/choice.py       chooses the first home of shared data
+    core/choice.py       chooses the first home of data; core/dependency_homes.py proposes some
     core/binding.py      creates and completes claims, in the transactions that change their tasks
     core/placement.py    pins a pending task to its home, and explains a wait
     core/task_mounts.py  names a task's unnamed volumes for its node

@@ -30,6 +30,7 @@ from api.types.stacks import NAMESPACE_LABEL
 from api.types.tasks import TaskState
 from api.unnamed_volumes import is_unnamed_volume
 from manager.claims.core.choice import choose_home, count_tasks
+from manager.claims.core.dependency_homes import list_dependency_homes
 from manager.claims.core.homes import (
     State,
     VolumeUser,
@@ -156,10 +157,10 @@ def store_claim(tx: Transaction, claim: Claim) -> Claim:
 
 def _choose_first_home(tx: Transaction, user: VolumeUser, proposed_id: str) -> str:
     group = list_sharers(tx, user)
-    is_shared = len(group) > 1 or (
-        count_tasks(group) > 1 and any(needs_home(tx, user, mount) for mount in group[0].mounts)
-    )
-    return choose_home(tx, group, proposed_id) if is_shared else proposed_id
+    gets_home = any(needs_home(tx, user, mount) for mount in group[0].mounts)
+    near_ids = list_dependency_homes(tx, group) if gets_home else []
+    has_choice = len(group) > 1 or near_ids or (gets_home and count_tasks(group) > 1)
+    return choose_home(tx, group, [*near_ids, proposed_id]) if has_choice else proposed_id
 
 
 def _reserve(tx: Transaction, user: VolumeUser, task: Task) -> None:

@@ -62,14 +62,18 @@ def iter_nodes_with_room(
             yield node
 
 
-def choose_home(state: State, group: Sequence[VolumeUser], proposed_id: str) -> str:
-    """Return the scheduler's choice if it suits all sharers, else a better node if there is one."""
+def choose_home(state: State, group: Sequence[VolumeUser], wanted_ids: Sequence[str]) -> str:
+    """Return the first wanted node that suits all sharers, else a better node if there is one.
+
+    wanted_ids:  the last is the scheduler's choice.
+    """
+    ranks = {node_id: wanted_ids.index(node_id) for node_id in wanted_ids}
     nodes = sorted(
         list_suitable_nodes(state, group),
-        key=lambda node: (node.id != proposed_id, state.tasks.count(node=node.id), node.id),
+        key=lambda n: (ranks.get(n.id, len(wanted_ids)), state.tasks.count(node=n.id), n.id),
     )
     best = next(iter_nodes_with_room(state, group, nodes), nodes[0] if nodes else None)
-    return proposed_id if best is None else best.id
+    return wanted_ids[-1] if best is None else best.id
 
 
 def _place(info: NodeInfo, demand: _Demand) -> bool:

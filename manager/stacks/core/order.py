@@ -118,7 +118,7 @@ def find_shared_sources(view: View | Transaction, service: Service) -> set[str]:
         for other in list_services(view, spec.Labels.get(NAMESPACE_LABEL, ""))
         if other.id != service.id
         and other.job is None
-        and _get_repository(other.spec) == _get_repository(spec)
+        and get_repository(other.spec) == get_repository(spec)
         and all(target.id != service.id for target in _list_dependencies(view, other.spec))
         and (container := other.spec.TaskTemplate.ContainerSpec) is not None
         for mount in container.Mounts
@@ -131,7 +131,7 @@ def _list_dependencies(view: View | Transaction, spec: ServiceSpec) -> list[Serv
     return [target for target in targets if target is not None]
 
 
-def _get_repository(spec: ServiceSpec) -> str:
+def get_repository(spec: ServiceSpec) -> str:
     """Return the image without its tag and digest, which change in the course of a deploy."""
     container = spec.TaskTemplate.ContainerSpec
     path, _, name = ("" if container is None else container.Image).partition("@")[0].rpartition("/")

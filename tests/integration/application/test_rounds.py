@@ -7,6 +7,7 @@ from contextlib import nullcontext
 
 import pytest
 
+from client.exit_codes import ExitCode
 from tests.integration.application.deployment import SERVICES, prepare_deployment
 from tests.integration.cluster.swarm import leader_of, wait_for_node_state, wait_until_settled
 from tests.integration.node.node import wait_until
@@ -59,8 +60,9 @@ class Rounds:
 
     def drain(self):
         machine = self.chance.choice(self.shop.machines)
+        exit_code = ExitCode.PAUSED if self._has_database(machine) else ExitCode.OK
         with self._excuse_if_database_is_on(machine):
-            self.shop.run(f"skep node drain {machine.hostname}")
+            self.shop.run(f"skep node drain {machine.hostname}", exit_code)
             self.shop.run(f"docker node update --availability active {machine.hostname}")
             self.shop.wait_until_served(self.releases[-1])
 
@@ -101,9 +103,12 @@ class Rounds:
         self.migrations.append(version)
         return version
 
+    def _has_database(self, machine):
+        """Redis is a database of the shop too. The uploads must be with one of the two."""
+        return machine in (self.shop.find_machine("db"), self.shop.find_machine("redis"))
+
     def _excuse_if_database_is_on(self, machine):
-        is_away = self.shop.find_machine("db") is machine
-        return self.shop.customer.expect_outage() if is_away else nullcontext()
+        return self.shop.customer.expect_outage() if self._has_database(machine) else nullcontext()
 
     def _is_served_by(self, machine):
         curl = f"curl -s -m 2 --noproxy '*' http://{machine.address}:8080/ || true"
@@ -113,6 +118,7 @@ class Rounds:
 KINDS = ("deploy", "fail_migration", "roll_back", "rotate", "drain", "lose_node", "change_leader")
 
 
+@pytest.mark.timeout(3600)
 @pytest.mark.parametrize("count", [len(KINDS), pytest.param(50, marks=pytest.mark.soak)])
 def test_no_acknowledged_order_is_lost_and_orders_fail_only_without_the_database(count):
     chance = random.Random(SEED)
