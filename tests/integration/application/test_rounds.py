@@ -60,7 +60,7 @@ class Rounds:
 
     def drain(self):
         machine = self.chance.choice(self.shop.machines)
-        exit_code = ExitCode.PAUSED if self._has_database(machine) else ExitCode.OK
+        exit_code = ExitCode.HALTED if self._has_database(machine) else ExitCode.OK
         with self._excuse_if_database_is_on(machine):
             self.shop.run(f"skep node drain {machine.hostname}", exit_code)
             self.shop.run(f"docker node update --availability active {machine.hostname}")
@@ -72,7 +72,7 @@ class Rounds:
         with self._excuse_if_database_is_on(machine):
             with shop.customer.avoid(machine.address):
                 machine.power_off()
-                leader_of([shop.manager])
+                leader_of([other for other in shop.machines if other is not machine])
                 wait_for_node_state(shop.manager, machine, "Down")
                 machine.start()
                 wait_until_settled(shop.machines, 3)
