@@ -61,7 +61,8 @@ def try_hidden_update(
     """
     restored = restore_values(sent, stored.spec)
     resolved = resolve_networks(view, normalize_spec(restored))
-    if hide_values(sent) != sent or not only_scales_or_restarts(stored.spec, resolved):
+    current = normalize_spec(stored.spec)  # a stack may have stored no update order
+    if hide_values(sent) != sent or not only_scales_or_restarts(current, resolved):
         rights.require("update", "service", get_owner(stored), stored.spec.Name)
     return restored
 
