@@ -16,6 +16,7 @@ from api.types.tasks import PORT_TIMEOUT_LABEL, Placement, TaskState
 from manager.cluster.services.update import update_service
 from manager.gateway.core.drain import DrainPolicy, compute_drain_policy
 from manager.stacks.deploy import deploy_stack, roll_back_stack
+from tests.stateful.disk import IMAGE_WITH_VOLUME
 from tests.stateful.specs import with_container
 from tests.stateful.test_drains import HOST_PORT, PORT, VOLUME, Operator
 from tests.unit.manager.core.orchestrator.world import replicas, spec
@@ -34,9 +35,13 @@ HTTP = {"skep.http.port": "80"}
 class Shop(Operator):
     """A cluster with the stack shop."""
 
+    repository = "shop"
+
     def deploy(self, image: str, *services: ServiceSpec, **options: Any) -> list[str]:
         """Start a deploy; return the messages of the downtime hazards of shop_web."""
-        specs = [with_container(service, Image=f"shop:{image}") for service in services]
+        specs = [
+            with_container(service, Image=f"{self.repository}:{image}") for service in services
+        ]
         request = StackDeployRequest(Spec=StackSpec(Name="shop", Services=specs), **options)
         hazards = self.call(deploy_stack(self.env, request, SYSTEM)).Hazards
         return [
@@ -102,6 +107,23 @@ def test_deploy_and_rollback_have_a_gap_only_where_the_plan_says_so(
     assert (has_gap, shop.has_gap(10)) == (bool(cause), bool(cause))
     assert (first, unchanged, images) == ([], [], {"shop:2"})
     assert [cause in message for message in hazards] == [True] * bool(cause)
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_volume_of_an_image_has_one_writer_even_in_an_immediate_rollback(
+    shop: Shop, count: int
+) -> None:
+    shop.repository = IMAGE_WITH_VOLUME
+    web = replace(WEB, Mode=replicas(count))
+    shop.deploy("1", web)
+    shop.wait(10)
+
+    hazards = shop.deploy("2", web)
+    shop.wait(20)
+    shop.roll_back(Immediate=True)
+
+    assert ["it writes to the volume" in message for message in hazards] == [True] * (count == 1)
+    assert (shop.has_gap(2), len(shop.list_images())) == (True, count)
 
 
 def test_single_worker_without_a_port_never_runs_twice(shop: Shop) -> None:

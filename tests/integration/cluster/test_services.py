@@ -157,7 +157,7 @@ def test_graceful_leader_restart_keeps_tasks_and_paused_update(
     wait_for_managers(others[0], 3)
     assert before == {task["ID"] for task in tasks(others[0], "idle")}
     assert "paused" == update_state(leader, "web")
-    assert 2 == sum("none-such" not in image_of(task) for task in running_tasks(leader, "web"))
+    assert 3 == sum("none-such" not in image_of(task) for task in running_tasks(leader, "web"))
 
 
 def image_of(task: dict[str, Any]) -> str:
