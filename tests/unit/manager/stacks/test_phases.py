@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from typing import Any
 
 import pytest
@@ -431,3 +432,17 @@ class TestImages:
         shop.wait(1)
 
         assert list_pull_tasks(shop) == []
+
+
+def test_half_upgraded_cluster_keeps_serving_and_runs_no_old_job(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("tests.fakes.small_cluster.SCHEMA", 3)
+    with closing(Shop()) as shop:
+        shop.deploy(app("v1"))
+        tasks = live_tasks(shop.view, shop.get("web"))
+
+        assert list_phases(shop, app("v2")) == [(P.SERVICES, "migrate web worker")]
+        assert shop.deploy(app("v2", migration=BROKEN)) is S.ROLLED_BACK
+        assert [t.id for t in live_tasks(shop.view, shop.get("web"))] == [t.id for t in tasks]
+        assert list_runs(shop) == ["v1", BROKEN, BROKEN, BROKEN]
