@@ -38,6 +38,8 @@ def replace_stop_first(
     ending_task_id: str = "",
 ) -> None:
     """Create the replacement of a slot's tasks. A healthy task runs on until that can start."""
+    if _must_defer(draft, old_tasks, version):
+        return
     kept = next(filter(is_healthy, old_tasks), None)
     if kept is None and draft.is_held((version or draft.service).spec_version):
         kept = next((task for task in old_tasks if not draft.is_held(task.spec_version)), None)
@@ -62,7 +64,7 @@ def fall_back_to_stop_first(
     draft: ServiceDraft, old_tasks: list[Task], new: Task, version: Service | None = None
 ) -> bool:
     """Exchange a start-first replacement that lacks room for a stop-first one; return if so."""
-    if new.replaced_task_id or not _lacks_room(new):
+    if new.replaced_task_id or not _lacks_room(new) or _must_defer(draft, old_tasks, version):
         return False
     draft.set_desired_state(new, TaskState.SHUTDOWN)
     replace_stop_first(draft, old_tasks, version=version, ending_task_id=new.ending_task_id)
@@ -121,6 +123,18 @@ def explain_wait(draft: ServiceDraft, new: Task) -> str:
         if draft.now_ns < new.meta.created_ns + _SLOW_START_NS:
             draft.wake_at(new.meta.created_ns + _SLOW_START_NS)
     return ""
+
+
+def _must_defer(draft: ServiceDraft, old_tasks: list[Task], version: Service | None) -> bool:
+    """Return whether a replacement must not be created before its dependencies are met.
+
+    While an older manager is a member, the old task stops as soon as its replacement exists.
+    """
+    return (
+        not draft.view.may_hand_over
+        and draft.is_held((version or draft.service).spec_version)
+        and not all(draft.is_held(task.spec_version) for task in old_tasks)
+    )
 
 
 def _lacks_room(task: Task) -> bool:

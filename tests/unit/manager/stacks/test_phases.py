@@ -446,3 +446,4 @@ def test_half_upgraded_cluster_keeps_serving_and_runs_no_old_job(
         assert shop.deploy(app("v2", migration=BROKEN)) is S.ROLLED_BACK
         assert [t.id for t in live_tasks(shop.view, shop.get("web"))] == [t.id for t in tasks]
         assert list_runs(shop) == ["v1", BROKEN, BROKEN, BROKEN]
+        assert (shop.deploy(app("v2")), shop.images["web"]) == (S.DEPLOYED, V2)
