@@ -35,8 +35,8 @@ for module in [*sys.modules.values()]:
 
 def push_databases(registry):
     """Push `postgres:18` and `redis:8`, with the volumes that the official images declare."""
-    programs = [_find("postgresql", name) for name in ("postgres", "initdb", "pg_ctl", "psql")]
-    programs.append(_find("postgresql", "pg_isready"))
+    names = ("postgres", "initdb", "pg_ctl", "pg_dump", "pg_isready", "psql")
+    programs = [_find("postgresql", name) for name in names]
     prefix = programs[0].parents[1]
     share = prefix / "share"
     files = [prefix / "lib/plpgsql.so", prefix / "lib/dict_snowball.so"]
