@@ -45,6 +45,9 @@ class Rounds:
     def roll_back(self):
         if len(self.releases) == 1:
             self.deploy()
+        if self.shop.manager.get("/stacks/shop")["Revision"]["State"] == "rolled_back":
+            self.shop.run("skep stack rollback shop")  # it only takes back the failed deploy
+            self.check()
         self.shop.run("skep stack rollback shop")
         self.releases.pop()
 
