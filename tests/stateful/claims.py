@@ -42,7 +42,9 @@ def check_volumes_stay_on_one_node(cluster: Cluster, volume_nodes: dict[str, str
             for name, is_written in container.volumes.items():
                 if name.endswith("cache") or is_stateful_task(task):
                     continue
-                writers[name, node_id] += is_written and not name.endswith(("uploads", "media"))
+                # A one-off task, such as a dump, is asked for beside the service's own.
+                is_shared = task.one_off is not None or name.endswith(("uploads", "media"))
+                writers[name, node_id] += is_written and not is_shared
                 assert writers[name, node_id] <= 1, f"two tasks write to {name}"
                 if task.desired_state <= TaskState.COMPLETE:
                     home = volume_nodes.setdefault(name, node_id)
