@@ -27,7 +27,8 @@ from manager.routes.envs import Cluster
 from manager.routes.task_index import Indexes
 from manager.stacks.compare import compare_stack_revisions
 from manager.stacks.core.history import get_settings
-from manager.stacks.deploy import deploy_stack, plan_rollback, plan_stack, roll_back_stack
+from manager.stacks.deploy import deploy_stack, plan_stack
+from manager.stacks.rollback import plan_rollback, roll_back_stack
 from manager.stacks.status import list_history, list_stacks, report_stack
 
 router = APIRouter()

@@ -1,4 +1,4 @@
-"""Plan a stack's deploy, start it, or start a rollback. The leader's loop does the rest."""
+"""Plan a stack's deploy, or start it. The leader's loop does the rest."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import hashlib
 import hmac
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Final
 
 import msgspec
@@ -15,53 +14,36 @@ from msgspec.structs import replace
 from api.access.principal import Principal
 from api.access.unrestricted import UNRESTRICTED
 from api.cluster_errors import InvalidSpec
-from api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SkepError, Unavailable
+from api.errors import Conflict, InvalidArgument, PermissionDenied, SkepError, Unavailable
 from api.types.secrets import SecretSpec
 from api.types.stacks import (
-    ABORTED_BY,
     NAMESPACE_LABEL,
-    DeployState,
     StackChange,
     StackDefaults,
     StackDeployRequest,
     StackDeployResponse,
     StackPlan,
-    StackRollbackPlan,
-    StackRollbackRequest,
-    TaskForecast,
 )
-from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.core.objects.stack import StackRevision, StackSnapshot
-from manager.core.objects.task import Task
-from manager.core.orchestrator.immediate import make_immediate
 from manager.core.store.errors import ChangeTooLarge
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.monitor import RolloutMonitor
-from manager.inventory.core.hazards import list_data_hazards
 from manager.secrets.generate.core.settings import is_generated
 from manager.secrets.source_specs import complete_spec, move_options_to_labels
-from manager.stacks.apply import apply_snapshot, apply_spec
+from manager.stacks.apply import apply_spec
 from manager.stacks.changeset import Changeset, describe_fault
 from manager.stacks.core.admission import check_deadline, check_stack_spec
-from manager.stacks.core.history import find_latest, find_matching, list_revisions
+from manager.stacks.core.history import find_latest, find_matching
 from manager.stacks.core.hotfix import find_in_progress, list_running_jobs
-from manager.stacks.core.machine import fail
-from manager.stacks.core.members import list_services, take_snapshot
+from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.notes import check_notes, record_notes
-from manager.stacks.core.rollbacks import (
-    ROLLBACK_SUMMARY,
-    iter_removals,
-    list_predecessors,
-    reword_contents,
-)
-from manager.stacks.core.trial import forecast_tasks
 from manager.stacks.credentials import keep_deployed_secrets
-from manager.stacks.downtime import list_downtime_hazards
-from manager.stacks.images import StackImages, check_request_images, check_snapshot_images
+from manager.stacks.forecast import forecast_changes
+from manager.stacks.images import StackImages, check_request_images
 from manager.stacks.phases import divide_into_steps, rehearse_steps
-from manager.stacks.transitions import start_revision, store_revision, undo_deploy
+from manager.stacks.transitions import start_revision
 from manager.trust.core.checks import get_policy
 from vault.core.sources import is_synced
 
@@ -106,7 +88,7 @@ async def plan_stack(env: ClusterEnv, request: StackDeployRequest) -> StackPlan:
     request = await _prepare_request(env, request)
     plan = await _plan(env, request, await check_request_images(env, request))
     try:
-        _check_idle(env.store.view(), request.Spec.Name, may_replace=request.Replace)
+        check_idle(env.store.view(), request.Spec.Name, may_replace=request.Replace)
     except (DeployInProgress, JobInProgress) as error:
         plan = replace(plan, Errors=[error.message, *plan.Errors])
     if env.rights is UNRESTRICTED:
@@ -187,7 +169,7 @@ async def deploy_stack(
     plan = await _plan(env, request, images)
 
     def change(tx: Transaction) -> StackDeployResponse:
-        _check_idle(tx, stack, may_replace=request.Replace)
+        check_idle(tx, stack, may_replace=request.Replace)
         if plan.Errors:
             raise StackRefused(stack, plan.Errors)
         images.check_kept(tx)
@@ -202,7 +184,9 @@ async def deploy_stack(
             raise Conflict(
                 f"stack {stack} or its file has changed since plan {request.PlanID}: plan again"
             )
-        response = _commit(changeset, baseline, _summarize(changeset.changes), request.Deadline)
+        response = commit_changes(
+            changeset, baseline, _summarize(changeset.changes), request.Deadline
+        )
         if request.RestoreSecrets is False:
             keep_deployed_secrets(tx, stack)
         response = replace(response, Hazards=plan.Hazards, Defaults=changeset.defaults)
@@ -211,66 +195,6 @@ async def deploy_stack(
         return replace(response, Changes=plan.Changes) if plan_id == plan.ID else response
 
     return await env.store.update(change)
-
-
-async def plan_rollback(
-    env: ClusterEnv, stack: str, request: StackRollbackRequest
-) -> StackRollbackPlan:
-    """Return the changes and faults of a rollback. Errors: NotFound, DeployInProgress."""
-    check_deadline(request.Deadline)
-    trial = partial(_try_rollback, stack=stack, request=request)
-    snapshot, plan = await env.store.dry_run(partial(trial, images=StackImages({})))
-    if not plan.IsAborted:
-        images = await check_snapshot_images(env, snapshot)
-        _, plan = await env.store.dry_run(partial(trial, images=images))
-    if env.rights is UNRESTRICTED:
-        return plan
-    from manager.access.core.redaction import hide_service_names  # noqa: PLC0415 - mostly off
-
-    hide = partial(hide_service_names, state=env.store.view(), rights=env.rights)
-    return replace(plan, Warnings=[*map(hide, plan.Warnings)], Errors=[*map(hide, plan.Errors)])
-
-
-async def roll_back_stack(
-    env: ClusterEnv, stack: str, request: StackRollbackRequest, principal: Principal
-) -> StackDeployResponse:
-    """Deploy an earlier revision again. Without a number, undo a deploy in progress instead.
-
-    Errors:  NotFound, StackRefused, InvalidArgument, DeployInProgress.
-    """
-    check_deadline(request.Deadline)
-    check_notes(request.Message)
-    snapshot, plan = await env.store.dry_run(
-        lambda tx: _try_rollback(tx, stack, request, StackImages({}))
-    )
-    images = await check_snapshot_images(env, snapshot)
-
-    def change(tx: Transaction) -> StackDeployResponse:
-        if request.RestoreSecrets is False:
-            keep_deployed_secrets(tx, stack)
-        if not request.Revision and (number := _abort(tx, stack, principal.author)):
-            _hurry(tx, stack, request)
-            hazards = plan.Hazards if plan.IsAborted else []
-            return StackDeployResponse(
-                Revision=number, IsAborted=True, Hazards=hazards, Defaults=plan.Defaults
-            )
-        _check_idle(tx, stack)
-        if plan.Errors:
-            raise StackRefused(stack, plan.Errors)
-        changeset = Changeset(tx, stack, principal.author, restores_secrets=request.RestoreSecrets)
-        baseline = take_snapshot(tx, stack, uses_stable_side=True)
-        target = _find_rollback_target(tx, stack, request.Revision, baseline)
-        if target.snapshot != snapshot:
-            raise Conflict(f"stack {stack} has changed during the request: try again")
-        apply_snapshot(changeset, images.pin_snapshot(snapshot))
-        _hurry(tx, stack, request)
-        images.record(changeset)
-        summary = f"{ROLLBACK_SUMMARY}{target.number}"
-        response = _commit(changeset, baseline, summary, request.Deadline)
-        changes = reword_contents(response.Changes, changeset.defaults)
-        return replace(response, Changes=changes, Hazards=plan.Hazards, Defaults=changeset.defaults)
-
-    return await env.store.update(lambda tx: record_notes(tx, stack, change(tx), request))
 
 
 def _try_deploy(
@@ -285,7 +209,7 @@ def _try_deploy(
     with tx.savepoint():
         written = apply_spec(changeset, images.pin_request(request))
         images.record(changeset)
-        changes = _forecast_changes(changeset)
+        changes = forecast_changes(changeset)
         phases = divide_into_steps(changeset, written, baseline)
     plan_id = _compute_plan_id(changeset)
     # The revision and the writes of all steps count towards the size limit, and need the rights.
@@ -303,103 +227,10 @@ def _try_deploy(
     )
 
 
-def _try_rollback(
-    tx: Transaction, stack: str, request: StackRollbackRequest, images: StackImages
-) -> tuple[StackSnapshot, StackRollbackPlan]:
-    """Return a rollback's target and plan. Errors: NotFound, DeployInProgress."""
-    latest = find_latest(tx, stack)
-    if latest is not None and not latest.state.is_final and not request.Revision:
-        return StackSnapshot(), _try_abort(tx, stack, request)
-    _check_idle(tx, stack)
-    changeset = Changeset(tx, stack, "", restores_secrets=request.RestoreSecrets)
-    present = take_snapshot(tx, stack, uses_stable_side=True)
-    target = _find_rollback_target(tx, stack, request.Revision, present)
-    apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
-    _hurry(tx, stack, request)
-    images.record(changeset)
-    return target.snapshot, _to_rollback_plan(changeset, target.number)
-
-
-def _try_abort(tx: Transaction, stack: str, request: StackRollbackRequest) -> StackRollbackPlan:
-    """Plan to undo the deploy in progress. That is never refused, so its faults are warnings."""
-    if request.RestoreSecrets is False:
-        keep_deployed_secrets(tx, stack)
-    revision = find_latest(tx, stack)
-    assert revision is not None
-    if revision.state is DeployState.ROLLING_BACK:
-        return StackRollbackPlan(
-            Stack=stack, Revision=revision.number, IsAborted=True, Defaults=revision.defaults
-        )
-    removals = [*iter_removals(tx, revision)]
-    changeset = undo_deploy(tx, revision)
-    _hurry(tx, stack, request)
-    plan = _to_rollback_plan(changeset, revision.number)
-    return replace(
-        plan,
-        IsAborted=True,
-        Changes=[*plan.Changes, *removals],
-        Warnings=[*plan.Warnings, *plan.Errors],
-        Errors=[],
-    )
-
-
-def _hurry(tx: Transaction, stack: str, request: StackRollbackRequest) -> None:
-    """Make the running rollbacks of a stack's services immediate, if the request says so."""
-    for service in list_services(tx, stack) if request.Immediate else ():
-        if (immediate := make_immediate(service)) is not service:
-            tx.services.update(immediate)
-
-
-def _to_rollback_plan(changeset: Changeset, number: int) -> StackRollbackPlan:
-    changes = _forecast_changes(changeset)
-    return StackRollbackPlan(
-        Stack=changeset.stack,
-        Revision=number,
-        Changes=reword_contents(changes, changeset.defaults),
-        Warnings=[*dict.fromkeys(changeset.warnings)],
-        Errors=changeset.faults,
-        Hazards=changeset.list_hazards(),
-        Defaults=changeset.defaults,
-    )
-
-
-def _forecast_changes(changeset: Changeset) -> list[StackChange]:
-    """Return the changes, each service's with its effect on the tasks."""
-    tx = changeset.tx
-    forecasts = _try_scheduler(changeset)
-    changeset.hazards += list_downtime_hazards(changeset, forecasts)
-    for service in filter(None, map(tx.services.get, changeset.pruned_ids)):
-        live = sum(map(_is_live, tx.tasks.by(service=service.id)))
-        forecasts[service.spec.Name] = TaskForecast(Stopped=live)
-    return [
-        replace(change, Tasks=forecasts.get(change.Name)) if change.Kind == "service" else change
-        for change in changeset.changes
-    ]
-
-
-def _try_scheduler(changeset: Changeset) -> dict[str, TaskForecast]:
-    """Return the forecast for each changed service, and add a fault for tasks without a node."""
-    tx = changeset.tx
-    placed: list[Task] = []
-    services = [tx.services.require(watched.id) for watched in changeset.watched]
-    forecasts = forecast_tasks(tx, services, placed.append)
-    if changeset.defaults is StackDefaults.V0_3:  # later defaults give all data a home
-        kept = [s for s in list_services(tx, changeset.stack) if s.id not in changeset.pruned_ids]
-        changeset.hazards += list_data_hazards(tx, kept, placed)
-    for name, forecast in forecasts.items():
-        for reason, count in forecast.Unplaced.items():
-            tasks = "1 task" if count == 1 else f"{count} tasks"
-            changeset.faults.append(f"service {name}: {tasks} would find no node: {reason}")
-    return forecasts
-
-
-def _is_live(task: Task) -> bool:
-    return task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
-
-
-def _commit(
+def commit_changes(
     changeset: Changeset, baseline: StackSnapshot, summary: str, deadline_ns: int
 ) -> StackDeployResponse:
+    """Start a changeset's revision, unless nothing changes. Errors: StackRefused."""
     if changeset.faults:
         raise StackRefused(changeset.stack, changeset.faults)
     warnings = [*dict.fromkeys(changeset.warnings)]
@@ -414,41 +245,13 @@ def _commit(
     )
 
 
-def _check_idle(tx: View | Transaction, stack: str, *, may_replace: bool = False) -> None:
+def check_idle(tx: View | Transaction, stack: str, *, may_replace: bool = False) -> None:
+    """Check that a deploy may start. Errors: DeployInProgress, JobInProgress."""
     running = find_in_progress(tx, stack)
     if running is not None and not may_replace:
         raise DeployInProgress(running)
     if running is not None and (jobs := list_running_jobs(tx, running)):
         raise JobInProgress(running, jobs)
-
-
-def _abort(tx: Transaction, stack: str, author: str) -> int:
-    """Roll back the deploy in progress; return its number, or 0 if there is none."""
-    latest = find_latest(tx, stack)
-    if latest is None or latest.state.is_final:
-        return 0
-    if latest.state is not DeployState.ROLLING_BACK:
-        store_revision(tx, latest, fail(latest, ABORTED_BY + (author or "a client"), tx.now_ns))
-    return latest.number
-
-
-def _find_rollback_target(
-    tx: Transaction, stack: str, number: int, present: StackSnapshot
-) -> StackRevision:
-    """Return revision `number`, or else the one that the last deploy or other change replaced."""
-    revisions = list_revisions(tx, stack)
-    if not revisions:
-        raise NotFound(f"stack {stack} has no history: only `skep stack deploy` records one")
-    deployed = [revision for revision in revisions if revision.state is DeployState.DEPLOYED]
-    is_current = revisions[-1] is find_matching(tx, stack, present)
-    earlier = list_predecessors(deployed) if is_current else deployed
-    candidates = [r for r in deployed if r.number == number] if number else earlier
-    if not candidates:
-        wanted = f"revision {number}" if number else "earlier revision"
-        raise NotFound(
-            f"stack {stack} has no {wanted} that was deployed: see `skep stack history {stack}`"
-        )
-    return candidates[-1]
 
 
 def _compute_plan_id(changeset: Changeset) -> str:

@@ -24,7 +24,8 @@ from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision
 from manager.secrets.core.references import without_versions
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.stacks.deploy import deploy_stack, roll_back_stack
+from manager.stacks.deploy import deploy_stack
+from manager.stacks.rollback import roll_back_stack
 from tests.stateful import invariants
 from tests.stateful.cluster import Cluster
 from tests.stateful.disk import IMAGE_WITH_VOLUME

@@ -22,7 +22,8 @@ from api.access.principal import SYSTEM
 from api.errors import NotFound
 from api.types.stacks import DeployState, StackRollbackRequest
 from api.types.tasks import TaskState
-from manager.stacks.deploy import StackRefused, roll_back_stack
+from manager.stacks.deploy import StackRefused
+from manager.stacks.rollback import roll_back_stack
 from tests.examples import scaled
 from tests.stateful import invariants
 from tests.stateful.cluster import NODES

@@ -15,7 +15,8 @@ from api.types.stacks import StackDefaults, StackDeployRequest, StackRollbackReq
 from api.types.tasks import PORT_TIMEOUT_LABEL, Placement, TaskState
 from manager.cluster.services.update import update_service
 from manager.gateway.core.drain import DrainPolicy, compute_drain_policy
-from manager.stacks.deploy import deploy_stack, roll_back_stack
+from manager.stacks.deploy import deploy_stack
+from manager.stacks.rollback import roll_back_stack
 from tests.stateful.disk import IMAGE_WITH_VOLUME
 from tests.stateful.specs import with_container
 from tests.stateful.test_drains import HOST_PORT, PORT, VOLUME, Operator

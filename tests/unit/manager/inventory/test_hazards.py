@@ -13,7 +13,8 @@ from api.types.stacks import NAMESPACE_LABEL, StackDeployRequest, StackRollbackR
 from manager.claims.adopt import adopt
 from manager.inventory.services import describe_volumes
 from manager.overview.core.overview import Observations, build_overview
-from manager.stacks.deploy import deploy_stack, plan_stack, roll_back_stack
+from manager.stacks.deploy import deploy_stack, plan_stack
+from manager.stacks.rollback import roll_back_stack
 from tests.stateful.specs import with_container
 from tests.unit.manager.core.orchestrator.world import GLOBAL
 from tests.unit.manager.inventory.world import (

@@ -25,7 +25,8 @@ from manager.cluster.services.rollout import control_rollout
 from manager.cluster.services.update import update_service
 from manager.core.objects.service import Service
 from manager.core.rollout.machine import RolloutCommand
-from manager.stacks.deploy import deploy_stack, plan_stack, roll_back_stack
+from manager.stacks.deploy import deploy_stack, plan_stack
+from manager.stacks.rollback import roll_back_stack
 from manager.stacks.status import inspect_stack
 from tests.stateful.cluster import Cluster
 from tests.stateful.invariants import image_of, live_tasks

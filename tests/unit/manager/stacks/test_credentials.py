@@ -25,7 +25,7 @@ from manager.secrets.core.old_values import MAX_REMOVED_VALUES
 from manager.secrets.retention_loop import RELEASE_DELAY_S
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.stacks.deploy import plan_rollback, roll_back_stack
+from manager.stacks.rollback import plan_rollback, roll_back_stack
 from tests.stateful.invariants import image_of, live_tasks
 from tests.stateful.specs import content_values, with_container
 from tests.unit.manager.core.orchestrator.world import replicas

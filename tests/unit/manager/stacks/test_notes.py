@@ -7,7 +7,7 @@ import pytest
 from api.access.principal import SYSTEM
 from api.errors import InvalidArgument
 from api.types.stacks import MAX_MESSAGE_LENGTH, StackDefaults, StackRollbackRequest
-from manager.stacks.deploy import roll_back_stack
+from manager.stacks.rollback import roll_back_stack
 from manager.stacks.status import list_history
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 

@@ -14,7 +14,8 @@ from api.types.stacks import (
 )
 from manager.cluster.networks.remove import remove_network
 from manager.core.objects.owners import get_owner
-from manager.stacks.deploy import deploy_stack, plan_stack, roll_back_stack
+from manager.stacks.deploy import deploy_stack, plan_stack
+from manager.stacks.rollback import roll_back_stack
 from tests.unit.manager.access.admission.harness import (
     IN_SHOP,
     container,

@@ -36,7 +36,7 @@ from manager.core.dispatcher.network_members import build_network_member, build_
 from manager.core.objects.task import Task
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.store.query import View
-from manager.stacks.deploy import roll_back_stack
+from manager.stacks.rollback import roll_back_stack
 from tests.unit.engine.core.runtime.test_oci_spec import spec_input
 from tests.unit.manager.access.admission.harness import (
     CANARY,

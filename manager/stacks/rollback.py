@@ -1,0 +1,189 @@
+"""Plan a stack's rollback, or start it. The leader's loop does the rest."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from msgspec.structs import replace
+
+from api.access.principal import Principal
+from api.access.unrestricted import UNRESTRICTED
+from api.errors import Conflict, NotFound
+from api.types.stacks import (
+    ABORTED_BY,
+    DeployState,
+    StackDeployResponse,
+    StackRollbackPlan,
+    StackRollbackRequest,
+)
+from manager.cluster.env import ClusterEnv
+from manager.core.objects.stack import StackRevision, StackSnapshot
+from manager.core.orchestrator.immediate import make_immediate
+from manager.core.store.transaction import Transaction
+from manager.stacks.apply import apply_snapshot
+from manager.stacks.changeset import Changeset
+from manager.stacks.core.admission import check_deadline
+from manager.stacks.core.history import find_latest, find_matching, list_revisions
+from manager.stacks.core.machine import fail
+from manager.stacks.core.members import list_services, take_snapshot
+from manager.stacks.core.notes import check_notes, record_notes
+from manager.stacks.core.rollbacks import (
+    ROLLBACK_SUMMARY,
+    iter_removals,
+    list_predecessors,
+    reword_contents,
+)
+from manager.stacks.credentials import keep_deployed_secrets
+from manager.stacks.deploy import StackRefused, check_idle, commit_changes
+from manager.stacks.forecast import forecast_changes
+from manager.stacks.images import StackImages, check_snapshot_images
+from manager.stacks.transitions import store_revision, undo_deploy
+
+
+async def plan_rollback(
+    env: ClusterEnv, stack: str, request: StackRollbackRequest
+) -> StackRollbackPlan:
+    """Return the changes and faults of a rollback. Errors: NotFound, DeployInProgress."""
+    check_deadline(request.Deadline)
+    trial = partial(_try_rollback, stack=stack, request=request)
+    snapshot, plan = await env.store.dry_run(partial(trial, images=StackImages({})))
+    if not plan.IsAborted:
+        images = await check_snapshot_images(env, snapshot)
+        _, plan = await env.store.dry_run(partial(trial, images=images))
+    if env.rights is UNRESTRICTED:
+        return plan
+    from manager.access.core.redaction import hide_service_names  # noqa: PLC0415 - mostly off
+
+    hide = partial(hide_service_names, state=env.store.view(), rights=env.rights)
+    return replace(plan, Warnings=[*map(hide, plan.Warnings)], Errors=[*map(hide, plan.Errors)])
+
+
+async def roll_back_stack(
+    env: ClusterEnv, stack: str, request: StackRollbackRequest, principal: Principal
+) -> StackDeployResponse:
+    """Deploy an earlier revision again. Without a number, undo a deploy in progress instead.
+
+    Errors:  NotFound, StackRefused, InvalidArgument, DeployInProgress.
+    """
+    check_deadline(request.Deadline)
+    check_notes(request.Message)
+    snapshot, plan = await env.store.dry_run(
+        lambda tx: _try_rollback(tx, stack, request, StackImages({}))
+    )
+    images = await check_snapshot_images(env, snapshot)
+
+    def change(tx: Transaction) -> StackDeployResponse:
+        if request.RestoreSecrets is False:
+            keep_deployed_secrets(tx, stack)
+        if not request.Revision and (number := _abort(tx, stack, principal.author)):
+            _hurry(tx, stack, request)
+            hazards = plan.Hazards if plan.IsAborted else []
+            return StackDeployResponse(
+                Revision=number, IsAborted=True, Hazards=hazards, Defaults=plan.Defaults
+            )
+        check_idle(tx, stack)
+        if plan.Errors:
+            raise StackRefused(stack, plan.Errors)
+        changeset = Changeset(tx, stack, principal.author, restores_secrets=request.RestoreSecrets)
+        baseline = take_snapshot(tx, stack, uses_stable_side=True)
+        target = _find_rollback_target(tx, stack, request.Revision, baseline)
+        if target.snapshot != snapshot:
+            raise Conflict(f"stack {stack} has changed during the request: try again")
+        apply_snapshot(changeset, images.pin_snapshot(snapshot))
+        _hurry(tx, stack, request)
+        images.record(changeset)
+        summary = f"{ROLLBACK_SUMMARY}{target.number}"
+        response = commit_changes(changeset, baseline, summary, request.Deadline)
+        changes = reword_contents(response.Changes, changeset.defaults)
+        return replace(response, Changes=changes, Hazards=plan.Hazards, Defaults=changeset.defaults)
+
+    return await env.store.update(lambda tx: record_notes(tx, stack, change(tx), request))
+
+
+def _try_rollback(
+    tx: Transaction, stack: str, request: StackRollbackRequest, images: StackImages
+) -> tuple[StackSnapshot, StackRollbackPlan]:
+    """Return a rollback's target and plan. Errors: NotFound, DeployInProgress."""
+    latest = find_latest(tx, stack)
+    if latest is not None and not latest.state.is_final and not request.Revision:
+        return StackSnapshot(), _try_abort(tx, stack, request)
+    check_idle(tx, stack)
+    changeset = Changeset(tx, stack, "", restores_secrets=request.RestoreSecrets)
+    present = take_snapshot(tx, stack, uses_stable_side=True)
+    target = _find_rollback_target(tx, stack, request.Revision, present)
+    apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
+    _hurry(tx, stack, request)
+    images.record(changeset)
+    return target.snapshot, _to_rollback_plan(changeset, target.number)
+
+
+def _try_abort(tx: Transaction, stack: str, request: StackRollbackRequest) -> StackRollbackPlan:
+    """Plan to undo the deploy in progress. That is never refused, so its faults are warnings."""
+    if request.RestoreSecrets is False:
+        keep_deployed_secrets(tx, stack)
+    revision = find_latest(tx, stack)
+    assert revision is not None
+    if revision.state is DeployState.ROLLING_BACK:
+        return StackRollbackPlan(
+            Stack=stack, Revision=revision.number, IsAborted=True, Defaults=revision.defaults
+        )
+    removals = [*iter_removals(tx, revision)]
+    changeset = undo_deploy(tx, revision)
+    _hurry(tx, stack, request)
+    plan = _to_rollback_plan(changeset, revision.number)
+    return replace(
+        plan,
+        IsAborted=True,
+        Changes=[*plan.Changes, *removals],
+        Warnings=[*plan.Warnings, *plan.Errors],
+        Errors=[],
+    )
+
+
+def _hurry(tx: Transaction, stack: str, request: StackRollbackRequest) -> None:
+    """Make the running rollbacks of a stack's services immediate, if the request says so."""
+    for service in list_services(tx, stack) if request.Immediate else ():
+        if (immediate := make_immediate(service)) is not service:
+            tx.services.update(immediate)
+
+
+def _to_rollback_plan(changeset: Changeset, number: int) -> StackRollbackPlan:
+    changes = forecast_changes(changeset)
+    return StackRollbackPlan(
+        Stack=changeset.stack,
+        Revision=number,
+        Changes=reword_contents(changes, changeset.defaults),
+        Warnings=[*dict.fromkeys(changeset.warnings)],
+        Errors=changeset.faults,
+        Hazards=changeset.list_hazards(),
+        Defaults=changeset.defaults,
+    )
+
+
+def _abort(tx: Transaction, stack: str, author: str) -> int:
+    """Roll back the deploy in progress; return its number, or 0 if there is none."""
+    latest = find_latest(tx, stack)
+    if latest is None or latest.state.is_final:
+        return 0
+    if latest.state is not DeployState.ROLLING_BACK:
+        store_revision(tx, latest, fail(latest, ABORTED_BY + (author or "a client"), tx.now_ns))
+    return latest.number
+
+
+def _find_rollback_target(
+    tx: Transaction, stack: str, number: int, present: StackSnapshot
+) -> StackRevision:
+    """Return revision `number`, or else the one that the last deploy or other change replaced."""
+    revisions = list_revisions(tx, stack)
+    if not revisions:
+        raise NotFound(f"stack {stack} has no history: only `skep stack deploy` records one")
+    deployed = [revision for revision in revisions if revision.state is DeployState.DEPLOYED]
+    is_current = revisions[-1] is find_matching(tx, stack, present)
+    earlier = list_predecessors(deployed) if is_current else deployed
+    candidates = [r for r in deployed if r.number == number] if number else earlier
+    if not candidates:
+        wanted = f"revision {number}" if number else "earlier revision"
+        raise NotFound(
+            f"stack {stack} has no {wanted} that was deployed: see `skep stack history {stack}`"
+        )
+    return candidates[-1]
