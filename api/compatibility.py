@@ -349,11 +349,6 @@ CORRECTIONS: Final = (
         "is printed once, above the failed tasks and their last output",
     ),
     _for_all_levels(
-        "`skep stack rollback` without `--to`, after a rollback",
-        "returns to the release that was taken back",
-        "goes one release further back, and fails if there is none",
-    ),
-    _for_all_levels(
         "a new task of a service that writes to a named volume",
         "goes to the least loaded node, and may be rebalanced",
         "prefers the node that has the volume, and stays there",
@@ -379,9 +374,10 @@ CORRECTIONS: Final = (
         "stops a task once its replacement can start",
     ),
     _for_all_levels(
-        "`skep node drain` for a task that no other node can take",
-        "stops the task, and exits with 0",
-        "keeps it until the deadline, and exits with 6, unless the node has its data",
+        "`skep node drain` for a service's last tasks, if the other nodes that meet its "
+        "constraints cannot take them",
+        "stops the service, and exits with 0",
+        "keeps them until the deadline, and exits with 6, unless they have a claim",
     ),
     _for_all_levels(
         "a canary that answers with 3xx or 4xx where the old tasks do not",

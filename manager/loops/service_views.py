@@ -61,7 +61,8 @@ def build_service_view(
         nodes = {node.id: node for node in restrict_nodes(view, service, nodes.values())}
     has_dependencies = DEPENDS_ON_LABEL in service.spec.Labels and not service.is_removed
     unmet = describe_unmet_conditions(view, service) if has_dependencies else ""
-    is_guarded = has_new_defaults(view, service.spec) or is_rushed(service)
+    is_of_new_stack = has_new_defaults(view, service.spec)
+    is_guarded = is_of_new_stack or is_rushed(service)
     ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
     return ServiceView(
         service=service,
@@ -81,6 +82,7 @@ def build_service_view(
         may_store_crashes=view.schema >= FIELDS[Task]["crashes"],
         drains_stop_first=is_withheld(view, DRAIN_ORDER),
         may_hand_over=view.schema >= FIELDS[Task]["replaced_task_id"],
+        has_new_defaults=is_of_new_stack,
         overlaps_by_default=is_guarded and starts_first_by_default(view, service),
         waits_for_ports=is_guarded and any(port.Protocol in ("", "tcp") for port in ports),
         pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
 from msgspec.structs import replace
 
+from api.access.principal import SYSTEM
 from api.types.resources import ResourceObject, ResourceRequirements
 from api.types.services import ServiceSpec, UpdateConfig
+from api.types.stacks import StackDeployRequest, StackSpec
 from api.types.tasks import Placement, RestartPolicy, TaskState
 from manager.cluster.tasks.render import to_api
 from manager.core.dispatcher.node_status import mark_paused
 from manager.core.objects.task import Task
 from manager.overview.core.deploys import check_update
 from manager.overview.core.tasks import check_credentials
+from manager.stacks.deploy import deploy_stack
 from tests.stateful.cluster import NODES
 from tests.stateful.specs import with_container
 from tests.stateful.test_drains import HOST_PORT, VOLUME, Operator
@@ -220,8 +223,40 @@ def test_status_names_what_the_successor_for_an_ending_lease_waits_for(cluster: 
     assert list_images(cluster) == ["a"]
 
 
-def test_drain_keeps_a_task_without_another_node_until_the_deadline(cluster: Operator) -> None:
-    cluster.create(spec(replicas(1), Placement=ON_W1))
+def create_beside_paused_nodes(cluster: Operator) -> None:
+    for node_id in set(NODES) - {"w1"}:
+        cluster.set_availability(node_id, "pause")
+    cluster.create(spec(replicas(1)))
+
+
+def deploy_on_w1(cluster: Operator) -> None:
+    service = spec(replicas(1), Placement=ON_W1)
+    request = StackDeployRequest(Spec=StackSpec(Name="shop", Services=[service]))
+    cluster.call(deploy_stack(cluster.env, request, SYSTEM))
+    cluster.wait(30)
+
+
+@pytest.mark.parametrize(
+    ("service_spec", "count"),
+    [(spec(replicas(1), Placement=ON_W1), 0), (FULL_NODES["replicas per node"], 2)],
+    ids=["constraint", "other replicas"],
+)
+def test_drain_outside_of_new_stacks_completes_as_in_the_third_release(
+    cluster: Operator, service_spec: ServiceSpec, count: int
+) -> None:
+    cluster.create(service_spec)
+
+    cluster.drain("w1")
+    cluster.wait(10)
+
+    assert (len(cluster.running()), cluster.status("w1").State) == (count, "complete")
+
+
+@pytest.mark.parametrize("create", [create_beside_paused_nodes, deploy_on_w1])
+def test_drain_keeps_a_task_without_another_node_until_the_deadline(
+    cluster: Operator, create: Callable[[Operator], None]
+) -> None:
+    create(cluster)
 
     cluster.drain("w1", deadline_s=30)
     cluster.wait(20)

@@ -35,6 +35,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     may_store_crashes:   the same for its `crashes`.
     drains_stop_first:   by the compatibility level, only a label makes a drain start first.
     may_hand_over:       all managers can read a task's `replaced_task_id`.
+    has_new_defaults:    the service's stack has the defaults of release 0.4.0.
     overlaps_by_default: without an order of its own, the service is replaced start-first.
     waits_for_ports:     a replacement counts as running only once it listens on its ports.
     pinned_task_ids:     the pending tasks that can only run on the node that they should leave.
@@ -59,6 +60,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     may_store_crashes: bool = True
     drains_stop_first: bool = False
     may_hand_over: bool = True
+    has_new_defaults: bool = False
     overlaps_by_default: bool = False
     waits_for_ports: bool = False
     pinned_task_ids: frozenset[str] = frozenset()

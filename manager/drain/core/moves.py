@@ -3,8 +3,8 @@
     start-first   create a replacement ──► it is healthy ──► stop the task
     stop-first    create a replacement ──► it can start ───► stop the task, within the budget
 
-A replacement that fails is created again. If it finds no node, the task waits for the deadline,
-unless its data ties it to the node, or the drain was started as in Docker: then it stops.
+A replacement that fails is created again. If it finds no node, the task stops, or waits for the
+deadline: see `_waits_for_node`.
 Unhealthy tasks, and all tasks after the deadline, are displaced by `orchestrator/restart.py`.
 """
 
@@ -123,11 +123,25 @@ def _may_stop(draft: ServiceDraft, old: Task, new: Task) -> bool:
 
 
 def _waits_for_node(draft: ServiceDraft, old: Task) -> bool:
-    """Return whether a task runs until the deadline if no node can take its replacement."""
+    """Return whether a task runs until the deadline if no node can take its replacement.
+
+    In release 0.3.0 it never did, and scripts for maintenance rely on that. So without the newer
+    defaults it waits only to put off an outage that no constraint has asked for.
+    """
     drain = draft.nodes[old.node_id].drain
+    if drain is None or not drain.waits_for_jobs:  # the drain was started as in Docker
+        return False
+    if not draft.view.has_new_defaults:
+        return _fits_elsewhere(draft, old) and not _serves_elsewhere(draft)
     # A constraint that only this node meets is the usual way to keep a task with its volume.
-    is_bound = bool(find_written_source("volume", old.spec)) and not _fits_elsewhere(draft, old)
-    return drain is not None and drain.waits_for_jobs and not is_bound
+    return not find_written_source("volume", old.spec) or _fits_elsewhere(draft, old)
+
+
+def _serves_elsewhere(draft: ServiceDraft) -> bool:
+    return any(draft.omitted.filled.values()) or any(
+        is_available(draft, task) and not is_moving_tasks(draft.nodes.get(task.node_id))
+        for task in draft.tasks
+    )
 
 
 def _fits_elsewhere(draft: ServiceDraft, old: Task) -> bool:

@@ -22,8 +22,10 @@ def list_predecessors(deployed: Sequence[StackRevision]) -> list[StackRevision]:
     """Return the revisions before the newest one's release, oldest first.
 
     A rollback stands for the revision that it has restored, so a second rollback goes further
-    back, and not to the release that the first has taken back.
+    back. With the defaults 0.3.0 it undoes the first, as scripts of that release expect.
     """
+    if deployed[-1].defaults is StackDefaults.V0_3:
+        return [*deployed[:-1]]
     number = deployed[-1].number
     for revision in reversed(deployed):
         restored = revision.summary.removeprefix(ROLLBACK_SUMMARY)

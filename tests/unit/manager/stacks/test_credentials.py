@@ -208,6 +208,18 @@ def test_deploy_does_not_bring_back_a_rotation_that_all_services_took_back(shop:
     assert hazard.Message == "its rotation has failed: it returns to the value of version 1"
 
 
+def test_second_rollback_undoes_the_first_with_the_old_defaults(shop: Shop) -> None:
+    for image in ("v1", "v2", "v3"):
+        shop.deploy(release(image, 1), Defaults=OLD_DEFAULTS)
+    images = []
+
+    for _ in range(2):
+        shop.roll_back()
+        images.append(shop.images["web"][0])
+
+    assert images == ["v2", "v3"]
+
+
 def test_second_rollback_goes_further_back(shop: Shop) -> None:
     for image in ("v1", "v2", "v3"):
         shop.deploy(release(image, 1))
