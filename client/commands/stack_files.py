@@ -55,8 +55,22 @@ def fetch_settings(api: ApiClient, wanted: StackDefaults | None, stack: str) -> 
             raise
         if wanted is StackDefaults.V0_4:  # an older manager would ignore the request's field
             raise SkepError(f"--defaults {wanted} needs Skep {wanted} on all managers") from error
-        return StackSettings()
+        settings = StackSettings(IsNew=_is_missing(api, stack))
+    if settings.IsNew and settings.Defaults is StackDefaults.V0_3 and wanted is None:
+        print_warning(
+            f"a manager runs a release before 0.4.0, so the new stack {stack} gets the defaults "
+            "0.3.0, and its volumes get no home: once all managers are upgraded, deploy it with "
+            "--defaults 0.4.0"
+        )
     return msgspec.structs.replace(settings, Defaults=wanted or settings.Defaults)
+
+
+def _is_missing(api: ApiClient, stack: str) -> bool:
+    try:
+        api.call("GET", api_path("stacks", stack))
+    except ErrorResponse as error:
+        return error.message == f"stack {stack} not found"
+    return False
 
 
 def load_from_arguments(

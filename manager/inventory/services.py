@@ -11,6 +11,7 @@ from manager.claims.core.homes import get_service_user, has_home, list_followed_
 from manager.claims.core.placement import get_hostname
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
+from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.store.query import View
@@ -42,7 +43,7 @@ def describe_volumes(view: View, service: Service) -> ServiceVolumes:
 
 
 def _describe_volume(view: View, service: Service, slot: int, mount: VolumeMount) -> ServiceVolume:
-    copies = locate_volume(view, mount.name, view.tasks.by(service=service.id))
+    copies = locate_volume(view, get_owner(service), mount.name, view.tasks.by(service=service.id))
     user = get_service_user(view, service)
     claims = [] if user is None else list_followed_claims(view, user.in_slot(slot))
     claim = next((claim for claim in claims if mount.name in claim.sources), None)

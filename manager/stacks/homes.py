@@ -162,7 +162,7 @@ def _adopt(
         node_ids = [
             node_id
             for node_id in list_nodes_with_copy(tx, user, mount, tasks)
-            if not is_given_up(tx, mount.source, node_id)
+            if not is_given_up(tx, user.stack, mount.source, node_id)
         ]
         allowed = [id_ for id_ in node_ids if _meets_constraints(changeset, group, id_)]
         node_ids = allowed if len(allowed) == 1 else node_ids

@@ -1,4 +1,4 @@
-"""Apply a service's scope to its tasks' nodes, and to its names on shared networks."""
+"""Apply a service's scope to its nodes, its volumes, and its names on shared networks."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import ClassVar
 
 from msgspec.structs import replace
 
+from api.access.fields.references import may_refer
 from api.access.scopes import ScopeIndex
 from api.types.access import AccessPolicy, AccessScope
 from api.types.nodes import NodeAvailability
@@ -30,13 +31,33 @@ class _IndexCache:
 
 def find_scope(state: View | Transaction, owned: object) -> AccessScope | None:
     """Return the scope of an object's owner; None if it has none, or access control is off."""
+    scopes = _find_scopes(state)
+    return None if scopes is None or owned is None else scopes.by_stack.get(get_owner(owned))
+
+
+def may_use_volume(state: View | Transaction, stack: str, volume: str, owner: str) -> bool:
+    """Return whether a stack that mounts this name means the volume of `owner`.
+
+    A service outside all scopes may mount any volume. But anybody can take a name that no stack
+    reserves, and must not lead such a service away from its own data.
+    """
+    scopes = _find_scopes(state)
+    if scopes is None:
+        return True
+    scope, other = scopes.by_stack.get(stack), scopes.by_stack.get(owner)
+    if scope is not None or other is None:
+        return may_refer(scopes, stack, "volume", volume, owner)
+    return volume in other.Volumes or scopes.find_reserving_stack(volume) in other.stacks
+
+
+def _find_scopes(state: View | Transaction) -> ScopeIndex | None:
     policy = get_access_policy(state)
-    if policy is None or owned is None:
+    if policy is None:
         return None
     cached = _IndexCache.last
     if cached is None or cached[0] is not policy:
         cached = _IndexCache.last = policy, ScopeIndex(policy.Scopes)
-    return cached[1].by_stack.get(get_owner(owned))
+    return cached[1]
 
 
 def get_task_constraints(state: View | Transaction, task: Task) -> tuple[Constraint, ...]:

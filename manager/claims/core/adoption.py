@@ -6,8 +6,9 @@ from collections.abc import Iterable
 
 from api.types.stacks import NAMESPACE_LABEL
 from api.types.tasks import TaskState
+from manager.access.core.placement import may_use_volume
 from manager.claims.core.binding import has_container
-from manager.claims.core.homes import State, VolumeUser, get_task_user, may_use
+from manager.claims.core.homes import State, VolumeUser, get_task_user
 from manager.claims.core.mounts import DataKind, DataMount
 from manager.core.objects.task import Task
 from manager.inventory.core.locations import locate_volume
@@ -27,7 +28,7 @@ def list_mounting_tasks(state: State, user: VolumeUser, mount: DataMount) -> lis
         for task in state.tasks.by(service=service_id)
         if has_container(task)
         and (other := get_task_user(state, task)) is not None
-        and may_use(state, other.stack, mount.source, user.stack)
+        and may_use_volume(state, other.stack, mount.source, user.stack)
         and any(theirs.source == mount.source for theirs in other.mounts)
     ]
 
@@ -52,15 +53,19 @@ def list_nodes_with_copy(
     foreign_ids = {
         volume.node_id
         for volume in state.unfiltered.node_volumes.by(volume=mount.source)
-        if not may_use(state, user.stack, mount.source, volume.owner)
+        if not may_use_volume(state, user.stack, mount.source, volume.owner)
     }
-    copies = locate_volume(state, mount.source, tasks)
+    copies = locate_volume(state, user.stack, mount.source, tasks)
     return [copy.node_id for copy in copies if copy.is_local and copy.node_id not in foreign_ids]
 
 
-def is_given_up(state: State, source: str, node_id: str) -> bool:
+def is_given_up(state: State, stack: str, source: str, node_id: str) -> bool:
     """Return whether a node's copy of a volume is older than a release of its claim."""
-    records = [claim for claim in state.claims.by(source_name=source) if not claim.node_id]
+    records = [
+        claim
+        for claim in state.claims.by(source_name=source)
+        if not claim.node_id and may_use_volume(state, stack, source, claim.owner)
+    ]
     released_ns = max((claim.meta.updated_ns for claim in records), default=0)
     copies = state.unfiltered.node_volumes.by(volume=source, node=node_id)
     return bool(records) and all(copy.meta.created_ns <= released_ns for copy in copies)

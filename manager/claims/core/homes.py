@@ -8,12 +8,11 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
-from api.access.fields.references import get_listed_names
 from api.types.node_volumes import VolumeStorage
 from api.types.services import ServiceSpec
 from api.types.stacks import NAMESPACE_LABEL, StackDefaults
 from api.unnamed_volumes import name_unnamed_volume
-from manager.access.core.placement import find_scope
+from manager.access.core.placement import may_use_volume
 from manager.claims.core.labels import is_stateful, is_unbound
 from manager.claims.core.mounts import DataKind, DataMount, list_data_mounts, list_mounts
 from manager.core.objects.claim import Claim, claim_id
@@ -183,7 +182,7 @@ def find_mount_claims(state: State, user: VolumeUser, mount: DataMount) -> list[
     claims = [
         claim
         for claim in state.claims.by(source=mount.source)
-        if (not claim.service_name or may_use(state, user.stack, mount.source, claim.owner))
+        if may_use_volume(state, user.stack, mount.source, claim.owner)
         and (claim.source or _follows_slot_claim(state, user, claim))
     ]
     # Under an access policy, another scope's volume with this name is not the stack's own.
@@ -202,16 +201,6 @@ def list_unnamed_claims(state: State, user: VolumeUser) -> list[Claim]:
     replaced = {name_unnamed_volume(user.name, user.slot, mount.Target) for mount in mounts}
     replaced -= {mount.source for mount in user.mounts}
     return [claim for claim in claims if claim.source not in replaced]
-
-
-def may_use(state: State, stack: str, volume: str, owner: str) -> bool:
-    """Return whether the access policy lets a stack mount a volume of `owner`."""
-    scope = find_scope(state, Claim(id="", owner=stack))
-    return (
-        scope is None
-        or scope is find_scope(state, Claim(id="", owner=owner))
-        or volume in get_listed_names(scope, "volume")
-    )
 
 
 def list_sharers(
@@ -269,7 +258,7 @@ def _list_direct_sharers(
 def _may_share(state: State, first: VolumeUser, second: VolumeUser, mount: DataMount) -> bool:
     if mount.kind is DataKind.FOLDER:
         return first.realm == second.realm
-    return may_use(state, first.stack, mount.source, second.stack) and may_use(
+    return may_use_volume(state, first.stack, mount.source, second.stack) and may_use_volume(
         state, second.stack, mount.source, first.stack
     )
 

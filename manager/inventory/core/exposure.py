@@ -14,6 +14,7 @@ from manager.access.core.placement import find_scope
 from manager.claims.core.homes import has_home
 from manager.claims.core.labels import is_stateful
 from manager.core.objects.node import Node
+from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.global_ import meets_constraints
@@ -61,7 +62,7 @@ def list_own_copies(
     )
     return [
         copy
-        for copy in locate_slot_copies(state, name, tasks)
+        for copy in locate_slot_copies(state, get_owner(service), name, tasks)
         if copy.is_local and (copy.used_ns or (has_one_user and copy.is_reported))
     ]
 

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from api.types.node_volumes import VolumeStorage
 from api.types.tasks import TaskState
+from manager.access.core.placement import may_use_volume
 from manager.core.objects.node_volume import node_volume_id
 from manager.core.objects.task import Task
 from manager.core.store.query import View
@@ -41,10 +42,11 @@ class VolumeCopy(Struct, frozen=True, kw_only=True):
 
 
 def locate_volume(
-    state: View | Transaction, name: str, tasks: Iterable[Task] = ()
+    state: View | Transaction, stack: str, name: str, tasks: Iterable[Task] = ()
 ) -> list[VolumeCopy]:
     """Return the copies of a volume, also on nodes that are down: the last used or created first.
 
+    stack:  the stack that mounts it. Another scope's volume with this name is no copy.
     tasks:  those of the slot or the services that mount the volume. They order the copies, and
             reveal copies that a node has not reported, such as a node of release 0.3.0.
     """
@@ -54,7 +56,7 @@ def locate_volume(
     unused = [
         VolumeCopy(node_id=v.node_id, storage=v.storage, is_reported=True, created_at=v.created_at)
         for v in state.node_volumes.by(volume=name)
-        if v.node_id not in used_node_ids
+        if v.node_id not in used_node_ids and may_use_volume(state, stack, name, v.owner)
     ]
     return sorted([*used, *unused], key=_get_recency, reverse=True)
 

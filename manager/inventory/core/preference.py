@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from api.types.node_volumes import VolumeStorage
+from manager.core.objects.owners import get_owner
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.core.store.tables import slot_key
@@ -23,9 +24,10 @@ def list_data_nodes(state: View | Transaction, task: Task) -> list[str]:
     That is the node that its slot used last; then one with more of the volumes; then newer ones.
     """
     slot_tasks = list_slot_tasks(state, task)
+    stack = get_owner(state.services.get(task.service_id))
     ranks: dict[str, tuple[int, int, str]] = {}
     for name in list_data_volumes(task):
-        for copy in locate_slot_copies(state, name, slot_tasks):
+        for copy in locate_slot_copies(state, stack, name, slot_tasks):
             used_ns, count, created_at = ranks.get(copy.node_id, (0, 0, ""))
             ranks[copy.node_id] = (
                 max(used_ns, copy.used_ns),
@@ -36,11 +38,15 @@ def list_data_nodes(state: View | Transaction, task: Task) -> list[str]:
 
 
 def locate_slot_copies(
-    state: View | Transaction, name: str, slot_tasks: Iterable[Task]
+    state: View | Transaction, stack: str, name: str, slot_tasks: Iterable[Task]
 ) -> list[VolumeCopy]:
     """Return the copies of a volume that may hold a slot's data, the last used first."""
     is_common = state.unfiltered.node_volumes.count(volume=name) > _MAX_SEARCHED_COPIES
-    copies = (locate_used_copies if is_common else locate_volume)(state, name, slot_tasks)
+    copies = (
+        locate_used_copies(state, name, slot_tasks)
+        if is_common
+        else locate_volume(state, stack, name, slot_tasks)
+    )
     return [c for c in copies if c.storage not in (VolumeStorage.SHARED, VolumeStorage.MEMORY)]
 
 

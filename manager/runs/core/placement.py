@@ -14,6 +14,7 @@ from manager.claims.core.homes import get_service_user
 from manager.claims.core.labels import is_stateful
 from manager.claims.core.placement import NO_NODE, Home, explain_split, find_home
 from manager.core.objects.node import Node
+from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.global_ import meets_constraints
@@ -86,7 +87,7 @@ def _find_data(
     if started and _is_running(tx, started[0]) and (volumes or _has_host_data(service)):
         return Position(slot, started[0].node_id)
     for volume in volumes:
-        copies = locate_volume(tx, volume.name, started)
+        copies = locate_volume(tx, get_owner(service), volume.name, started)
         if len(copies) > 1 and not copies[0].used_ns and copies[0].is_local:
             names = sorted(tx.nodes.require(copy.node_id).display_name for copy in copies)
             raise Conflict(
@@ -112,7 +113,9 @@ def _check_has_data(
     if claimed is not None and claimed.node_id != node.id:
         raise Conflict(f"the data of service {service.spec.Name} is not on {node.display_name}")
     for volume in _list_node_volumes(service, slot):
-        node_ids = {copy.node_id for copy in locate_volume(tx, volume.name, started)}
+        node_ids = {
+            copy.node_id for copy in locate_volume(tx, get_owner(service), volume.name, started)
+        }
         if node_ids and node.id not in node_ids:
             raise Conflict(f"node {node.display_name} does not have the volume {volume.name}")
 

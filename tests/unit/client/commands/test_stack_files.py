@@ -79,8 +79,24 @@ class _OlderManager:
     def get(self, *_args: object) -> None:
         raise ErrorResponse("page not found", 404)
 
+    def call(self, _method: str, path: str) -> None:
+        if path != "/stacks/shop":
+            raise ErrorResponse(f"stack {path.removeprefix('/stacks/')} not found", 404)
+
 
 def test_older_manager_has_the_old_defaults_and_refuses_the_new() -> None:
     assert fetch_settings(_OlderManager(), None, "shop") == StackSettings()
     with pytest.raises(SkepError, match="on all managers"):
         fetch_settings(_OlderManager(), StackDefaults.V0_4, "shop")
+
+
+@pytest.mark.parametrize(
+    ("stack", "wanted", "is_warned"),
+    [("new", None, True), ("shop", None, False), ("new", StackDefaults.V0_3, False)],
+)
+def test_new_stack_that_gets_the_old_defaults_unasked_has_a_warning(
+    stack: str, wanted: StackDefaults | None, is_warned: bool, capsys: pytest.CaptureFixture[str]
+) -> None:
+    fetch_settings(_OlderManager(), wanted, stack)
+
+    assert ("deploy it with --defaults 0.4.0" in capsys.readouterr().err) is is_warned

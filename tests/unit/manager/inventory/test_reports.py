@@ -45,7 +45,7 @@ async def report(cluster, node_id, *names, owner=""):
 
 
 def list_nodes(cluster, name, tasks=()):
-    return [copy.node_id for copy in locate_volume(cluster.store.view(), name, tasks)]
+    return [copy.node_id for copy in locate_volume(cluster.store.view(), "", name, tasks)]
 
 
 def ended_task(node_id, time_ns, source="data"):

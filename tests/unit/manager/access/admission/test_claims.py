@@ -8,6 +8,7 @@ from api.errors import NotFound
 from api.types.stacks import DeployState
 from manager.claims.adopt import adopt
 from manager.claims.operations import list_claims, move_claim, release_claim
+from manager.inventory.services import describe_volumes
 from tests.unit.manager.access.admission.harness import IN_SHOP, mount, refused, task
 from tests.unit.manager.inventory.world import change_node, get_nodes, report
 
@@ -63,3 +64,37 @@ def test_only_the_scope_adopts_its_volume(teams):
     teams.call(adopt(teams.env_of("alice"), "shop_db"))
 
     assert get_homes(teams) == [("shop_data", "w1")]
+
+
+@pytest.mark.parametrize(("user", "owner"), [("alice", "shop"), ("root", "")])
+@pytest.mark.parametrize("adopted", ["data", "blog_db"])
+def test_another_scopes_volume_with_the_same_name_leads_no_service_away(
+    teams, user, owner, adopted
+):
+    data = mount("volume", "data")
+    teams.create(user, "db", data)
+    teams.wait(2)
+    home = get_nodes(teams)
+    other = min({"w1", "w2"} - {home[1]})
+    report(teams, home[1], "data", Owner=owner)
+    teams.create("bob", "blog_db", data, task(Placement={"Constraints": [f"node.id=={other}"]}))
+    teams.wait(2)
+    report(teams, other, "data", Owner="blog")
+
+    teams.call(adopt(teams.env_of("bob"), adopted))
+    teams.change(user, "db", task(ForceUpdate=1))
+    teams.wait(30)
+
+    assert (get_homes(teams), get_nodes(teams)) == ([("data", other)], home)
+    for name in ("db", "blog_db"):
+        assert describe_volumes(teams.view, teams.find(name)).Volumes[0].NodeCount == 1
+
+
+def test_administrators_service_follows_a_volume_whose_name_the_scope_reserves(teams):
+    deploy(teams)
+    ((_, home),) = get_homes(teams)
+
+    teams.create("root", "backup", DATA)
+    teams.wait(5)
+
+    assert get_nodes(teams, "backup") == {1: home}
