@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from api.types.tasks import TaskStatus
 from api.wire_version import supported_version
 from manager.claims.core.binding import record_status
+from manager.core.completion import correct_completion
 from manager.core.dispatcher.assign import AssignmentChange, NodeAssignments, must_notify_node
 from manager.core.dispatcher.node_queue import NodeQueue, is_urgent
 from manager.core.dispatcher.statuses import apply_report, check_report
@@ -43,6 +44,7 @@ class DispatchLoop:
         self.driver_values = DriverValues()
         self._outboxes: dict[str, _Outbox] = {}
         self._queue = NodeQueue()
+        self._connections: dict[str, tuple[str, int]] = {}
 
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
@@ -85,8 +87,17 @@ class DispatchLoop:
         """
         outbox = _Outbox(node_id, self._store, self.driver_values, self._on_released)
         self._sessions.attach(node_id, session_id, outbox.close)
+        self._record_connection(node_id, session_id)
         self._outboxes[node_id] = outbox
         return outbox
+
+    def _record_connection(self, node_id: str, session_id: str) -> int:
+        """Return the time at which a node first used its session."""
+        known_id, connected_ns = self._connections.get(node_id, ("", 0))
+        if known_id != session_id:
+            connected_ns = self._store.now_ns()
+            self._connections[node_id] = session_id, connected_ns
+        return connected_ns
 
     def _on_released(self, outbox: _Outbox) -> None:
         if self._outboxes.get(outbox.node_id) is outbox:
@@ -102,7 +113,10 @@ class DispatchLoop:
         self._sessions.heartbeat(node_id, session_id)  # a report counts as a heartbeat
         for task_id, status in reports:
             check_report(task_id, status)
-        await self._store.batch(_build_status_change(node_id, chunk) for chunk in _chunks(reports))
+        connected_ns = self._record_connection(node_id, session_id)
+        await self._store.batch(
+            _build_status_change(node_id, chunk, connected_ns) for chunk in _chunks(reports)
+        )
 
 
 class _Outbox(Feed[tuple[AssignmentChange, bool]]):
@@ -151,16 +165,17 @@ def _chunks(reports: Sequence[StatusReport]) -> Iterator[Sequence[StatusReport]]
 
 
 def _build_status_change(
-    node_id: str, reports: Sequence[StatusReport]
+    node_id: str, reports: Sequence[StatusReport], connected_ns: int
 ) -> Callable[[Transaction], None]:
     def change(tx: Transaction) -> None:
-        tasks = tx.tasks
-        for task_id, status in reports:
-            task = tasks.get(task_id)
-            if (
-                task is not None
-                and (updated := apply_report(task, node_id, status, tx.now_ns)) is not task
-            ):
+        tasks, node = tx.tasks, tx.nodes.get(node_id)
+        for task_id, report in reports:
+            if (task := tasks.get(task_id)) is None:
+                continue
+            status = correct_completion(
+                task, report, node, connected_ns=connected_ns, now_ns=tx.now_ns
+            )
+            if (updated := apply_report(task, node_id, status, tx.now_ns)) is not task:
                 tasks.update(updated)
                 record_status(tx, task, updated)
 

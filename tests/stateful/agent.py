@@ -14,7 +14,7 @@ from api.types.cluster_networks import ClusterNetwork
 from api.types.nodes import EngineDescription, NodeCSIInfo, NodeDescription
 from api.types.resources import ResourceObject
 from api.types.tasks import LEASE_ENDING, ContainerStatus, ReloadStatus, TaskState, TaskStatus
-from api.wire_version import version_plugins
+from api.wire_version import VERSION, version_plugins
 from manager.core.dispatcher.assign import AssignedObject, AssignmentKey
 from manager.core.dispatcher.node_status import Registration
 from process.tasks import wait_first
@@ -73,6 +73,7 @@ class Agent:
         self.errors: list[str] = []
         self.resources = ResourceObject()
         self.csi_info: list[NodeCSIInfo] = []
+        self.wire_version = VERSION
         self.is_cut_off = False
         self.rejects_tasks = False
         self.missing_images: set[str] = set()
@@ -98,11 +99,11 @@ class Agent:
             self._session.cancel()
         self._session, self.overlays = None, NodeView()
 
-    def kill_all(self, state: TaskState = S.RUNNING) -> None:
-        """Let the containers in a state fail."""
+    def kill_all(self, state: TaskState = S.RUNNING, end_state: TaskState = S.FAILED) -> None:
+        """Let the containers in a state end."""
         for task_id, container in self.containers.items():
             if container.state is state:
-                self._enter(task_id, S.FAILED)
+                self._enter(task_id, end_state)
 
     def end_leases(self) -> None:
         """Ask for a successor for each running container, as before a lease's maximum age."""
@@ -122,7 +123,7 @@ class Agent:
                 Hostname=f"host-{self.node_id}",
                 Resources=self.resources,
                 CSIInfo=self.csi_info,
-                Engine=EngineDescription(Plugins=version_plugins()),
+                Engine=EngineDescription(Plugins=version_plugins(self.wire_version)),
             )
             registration = Registration(
                 description=description, address=f"10.9.0.{self.node_id[1:]}"

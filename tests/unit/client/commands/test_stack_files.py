@@ -15,6 +15,7 @@ from api.types.stacks import StackDefaults, StackSettings
 from client.commands.stack_files import fetch_settings
 from client.connection.api_client import ErrorResponse
 from client.main import main
+from manager.routes.leader_proxy import LeaderTooOld
 from tests.manual.pages import example, read_blocks
 
 
@@ -76,18 +77,22 @@ def test_config_shows_the_specs_of_a_new_stack_only_with_the_flag(
 
 
 class _OlderManager:
+    def __init__(self, status: int = 404) -> None:
+        self._status = status
+
     def get(self, *_args: object) -> None:
-        raise ErrorResponse("page not found", 404)
+        raise ErrorResponse("no such route", self._status)
 
     def call(self, _method: str, path: str) -> None:
         if path != "/stacks/shop":
             raise ErrorResponse(f"stack {path.removeprefix('/stacks/')} not found", 404)
 
 
-def test_older_manager_has_the_old_defaults_and_refuses_the_new() -> None:
-    assert fetch_settings(_OlderManager(), None, "shop") == StackSettings()
+@pytest.mark.parametrize("status", [404, LeaderTooOld.http], ids=["manager", "leader"])
+def test_older_manager_has_the_old_defaults_and_refuses_the_new(status: int) -> None:
+    assert fetch_settings(_OlderManager(status), None, "shop") == StackSettings()
     with pytest.raises(SkepError, match="on all managers"):
-        fetch_settings(_OlderManager(), StackDefaults.V0_4, "shop")
+        fetch_settings(_OlderManager(status), StackDefaults.V0_4, "shop")
 
 
 @pytest.mark.parametrize(

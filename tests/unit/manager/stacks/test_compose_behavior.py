@@ -108,3 +108,31 @@ def test_mounts_that_docker_has_sorted_replace_no_task(shop: Shop) -> None:
     shop.deploy(stack(with_container(service("web"), Mounts=mounts)))
 
     assert shop.plan(stack(with_container(service("web"), Mounts=mounts[::-1]))).Changes == []
+
+
+@pytest.mark.parametrize(
+    ("wire_version", "connected_s", "states"),
+    [
+        (2, 0, [TaskState.FAILED, TaskState.RUNNING]),
+        (2, 60, [TaskState.COMPLETE]),
+        (3, 0, [TaskState.COMPLETE]),
+    ],
+    ids=["older node's reboot", "older node's command", "newer node's command"],
+)
+def test_server_that_exits_with_0_in_the_reboot_of_an_older_node_comes_back(
+    shop: Shop, wire_version: int, connected_s: int, states: list[TaskState]
+) -> None:
+    shop.deploy(stack(_setup("v1")))
+    (task,) = shop.view.tasks.by(service=shop.get("setup").id)
+    agent = shop.agents[task.node_id]
+    agent.wire_version = wire_version
+    agent.connect(shop.leader)
+    shop.wait(connected_s + 1)
+
+    async def end() -> None:
+        agent.kill_all(end_state=TaskState.COMPLETE)
+
+    shop.call(end())
+    shop.wait(20)
+
+    assert _list_states(shop, "setup") == states
