@@ -107,6 +107,15 @@ def _iter_stack_hazards(
     if changeset.defaults is not StackDefaults.V0_3:
         yield from iter_global_hazards(tx, specs, change.after)
         yield from iter_old_node_hazards(tx, stack, change.after)
+        if change.is_switch and change.before:
+            yield Hazard(
+                Kind=HazardKind.DATA.value,
+                Object=f"stack {stack}",
+                Message="if an image declares a VOLUME that the file does not mount, the next task "
+                "starts with an empty one; only from then on does it carry over",
+                Remedy="look for such volumes with `docker inspect SERVICE.1`, and copy their data "
+                "out first: `docker cp SERVICE.1:PATH .`",
+            )
     elif has_homes(tx, stack):
         yield Hazard(
             Kind=HazardKind.DATA.value,

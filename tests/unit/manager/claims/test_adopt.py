@@ -101,6 +101,19 @@ def test_newer_defaults_give_homes_where_the_tasks_run(shop) -> None:
     )
 
 
+def test_only_the_switch_to_newer_defaults_warns_of_the_volumes_of_images(shop) -> None:
+    def is_warned():
+        hazards = shop.plan(DB, Defaults=StackDefaults.V0_4).Hazards
+        return any("an image declares a VOLUME" in hazard.Message for hazard in hazards)
+
+    warnings = [is_warned()]
+    deploy_old(shop, DB)
+    warnings.append(is_warned())
+    shop.deploy(DB, Defaults=StackDefaults.V0_4)
+
+    assert [*warnings, is_warned()] == [False, True, False]
+
+
 def test_newer_defaults_are_refused_while_sharers_run_apart(shop) -> None:
     spec = stack(app("web", UPLOADS), app("worker", UPLOADS))
     deploy_old(shop, stack(app("web", UPLOADS, count=2), app("worker", UPLOADS)))
