@@ -87,6 +87,11 @@ def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
     if request.Project is not None and changeset.defaults is StackDefaults.V0_4:
         check_project(request.Project)
         changeset.project = request.Project
+    elif changeset.project is not None and changeset.defaults is StackDefaults.V0_4:
+        changeset.warnings.append(
+            f"stack {changeset.stack} was deployed by a newer `skep`. This client may give its "
+            "services other folders and files, and shows no hazards: upgrade it"
+        )
     changeset.skips_canary = request.SkipCanary
     for network in spec.Networks:
         with changeset.attempt("network", network.Name):

@@ -7,6 +7,7 @@ from collections import Counter
 from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.store.query import View
+from manager.stacks.core.history import has_new_defaults
 from tests.stateful.specs import BUDGET
 
 Slot = tuple[str, int]
@@ -70,6 +71,7 @@ def _must_wait(view: View, task: Task) -> bool:
     node = view.nodes.require(task.node_id)
     is_drained = node.spec.Availability == "drain"
     waits_in_drain = is_drained and node.drain is not None and node.drain.waits_for_jobs
+    waits_in_drain = waits_in_drain and not _drains_as_in_third_release(view, task)
     mounts = task.spec.ContainerSpec.Mounts
     rollout = view.rollouts.get(task.service_id)
     return (
@@ -79,6 +81,18 @@ def _must_wait(view: View, task: Task) -> bool:
         and (not is_drained or (waits_in_drain and not mounts and not task.status.UnnamedVolumes))
         and not any(mount.Type == "cluster" for mount in mounts)
         and (rollout is None or rollout.is_global)  # its end removes one of a slot's two sides
+    )
+
+
+def _drains_as_in_third_release(view: View, task: Task) -> bool:
+    """Return whether a task outside of new stacks has constraints, or a replica that stays."""
+    service = view.services.get(task.service_id)
+    if service is None or has_new_defaults(view, service.spec):
+        return False
+    placement = service.spec.TaskTemplate.Placement
+    return bool(placement and placement.Constraints) or any(
+        _is_serving(other) and other.node_id != task.node_id
+        for other in view.tasks.by(service=service.id)
     )
 
 

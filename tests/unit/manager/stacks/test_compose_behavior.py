@@ -37,6 +37,18 @@ def _list_states(shop: Shop, name: str) -> list[TaskState]:
     return [task.status.State for task in sorted(tasks, key=lambda task: task.meta.created_ns)]
 
 
+def test_older_client_is_warned_only_for_a_stack_of_a_newer_one(shop: Shop) -> None:
+    spec = stack(service("web"))
+    shop.deploy(spec)
+    assert shop.plan(spec).Warnings == []
+    shop.deploy(stack(service("web", "v2")), Project=_PROJECT)
+
+    (warning,) = shop.plan(spec).Warnings
+
+    assert "was deployed by a newer `skep`" in warning
+    assert shop.plan(spec, Project=_PROJECT).Warnings == []
+
+
 def test_project_outlives_failures_rollbacks_and_other_clients(shop: Shop) -> None:
     assert get_settings(shop.view, "shop") == StackSettings(Defaults=StackDefaults.V0_4, IsNew=True)
 
