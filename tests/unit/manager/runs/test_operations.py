@@ -83,7 +83,9 @@ class Runs(Teams):
 
     def report_volume(self, node_id):
         name = "shop_data"
-        volume = NodeVolume(id=node_volume_id(node_id, name), node_id=node_id, name=name)
+        volume = NodeVolume(
+            id=node_volume_id(node_id, name), node_id=node_id, name=name, owner="shop"
+        )
         self.call(self.env.store.update(lambda tx: tx.node_volumes.create(volume)))
 
     def run_job(self, user="root"):
