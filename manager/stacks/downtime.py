@@ -8,6 +8,7 @@ from typing import Final
 from api.types.hazards import Hazard, HazardKind
 from api.types.services import UpdateState
 from api.types.stacks import StackDefaults, TaskForecast
+from manager.claims.core.mounts import list_mounts
 from manager.claims.core.overlap import (
     find_exclusive_source,
     starts_first_by_default,
@@ -80,7 +81,9 @@ def _explain_gap(
     ):
         has_homes = changeset.defaults is StackDefaults.V0_4
         remedy = "deploy when a short gap does no harm"
-        if conflict.startswith("it writes to the volume") and has_homes:
+        # A volume without a name, as an image's, has no definition that could take a label.
+        names = {mount.Source for mount in list_mounts(service.spec.TaskTemplate)}
+        if conflict.removeprefix("it writes to the volume ") in names and has_homes:
             remedy += f"; {_IF_SHARED}, give the volume the label skep.volume=shared"
         elif conflict.startswith("it writes") and not source:
             remedy += f"; {_IF_SHARED}, add {start_first}"

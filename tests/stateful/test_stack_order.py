@@ -127,6 +127,19 @@ def test_volume_of_an_image_has_one_writer_even_in_an_immediate_rollback(
     assert (shop.has_gap(2), len(shop.list_images())) == (True, count)
 
 
+@pytest.mark.parametrize("is_named", [True, False])
+def test_only_a_named_volume_is_advised_to_get_a_label(shop: Shop, is_named: bool) -> None:
+    shop.repository = "shop" if is_named else IMAGE_WITH_VOLUME
+    web = WRITER if is_named else WEB
+    shop.deploy("1", web)
+    shop.wait(10)
+    stack = StackSpec(Name="shop", Services=[with_container(web, Image=f"{shop.repository}:2")])
+
+    (hazard,) = shop.call(deploy_stack(shop.env, StackDeployRequest(Spec=stack), SYSTEM)).Hazards
+
+    assert ("skep.volume=shared" in hazard.Remedy) == is_named
+
+
 def test_single_worker_without_a_port_never_runs_twice(shop: Shop) -> None:
     worker = replace(WEB, EndpointSpec=None)
     shop.deploy("1", worker)
