@@ -33,7 +33,7 @@ from client.compose.core.support import report_unsupported
 from client.compose.core.values import Scope, Section, Value
 from client.compose.errors import ComposeError
 from client.compose.files import STDIN, Files
-from client.compose.local_trees import read_tree
+from client.compose.local_trees import is_vacant, read_tree
 from client.compose.project import Project
 from client.compose.variables import find_dotenv, load_variables
 
@@ -195,7 +195,9 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         model["services"].update({k: remove_duplicates(s) for k, s in model["services"].items()})
         sources = {mount["source"] for mount in iterate_local_binds(model)}
         trees = {source: read_tree(source) for source in sources}
-        binds = BindPlacer(namespace, scope.directory, settings.Project, trees, contents)
+        homes = {mount["source"] for mount in iterate_local_binds(model, "home")}
+        vacant = set(filter(is_vacant, homes))
+        binds = BindPlacer(namespace, scope.directory, settings.Project, trees, vacant, contents)
         binds.place()
         stored = StackProject(
             Dialect=dialect, Directory=binds.node_directory, Folders=binds.folders

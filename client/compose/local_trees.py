@@ -37,6 +37,14 @@ def read_tree(source: str) -> LocalTree | None:
         return LocalTree(is_folder, obstacle=f"it cannot be read ({reason})")
 
 
+def is_vacant(source: str) -> bool:
+    """Return whether a source is missing or an empty folder, without reading a file."""
+    try:
+        return next(Path(source).iterdir(), None) is None
+    except (OSError, ValueError) as error:
+        return isinstance(error, FileNotFoundError)
+
+
 def _read_folder(root: Path) -> LocalTree:
     files: dict[str, LocalFile] = {}
     folders, real_root, size_bytes = [root], root.resolve(), 0

@@ -1,21 +1,21 @@
-"""Turn `container_name` and `links` into aliases on the services' networks."""
+"""Turn the names of containers and `links` into aliases on the services' networks."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from client.compose.core.report import Report
+from client.compose.core.namespace import Namespace
 from client.compose.core.values import Section
 
 
 def collect_aliases(
-    services: Mapping[str, Section], networks: Mapping[str, Collection[str]], report: Report
+    services: Mapping[str, Section], networks: Mapping[str, Collection[str]], namespace: Namespace
 ) -> dict[str, dict[str, list[str]]]:
     """Return the further names of each service, by network. `networks` are those that each joins.
 
     A link's alias resolves for the whole network, so it must mean one service there.
     """
-    names = _Names(networks)
+    names, report = _Names(networks), namespace.report
     for name, service in services.items():
         for key in networks[name] if service.get("container_name") else ():
             if (owner := names.add(service["container_name"], name, key)) != name:
@@ -32,7 +32,22 @@ def collect_aliases(
                 if (owner := names.add(alias, target, key)) != target:
                     text = f"{alias} would name both {owner} and {target} on the network {key}"
                     report.reject(location, f"{text}: choose another alias")
+    if report.acts_as_compose and report.is_compose:
+        unnamed = {n: networks[n] for n in services if not services[n].get("container_name")}
+        _add_generated_names(names, unnamed, namespace)
     return names.aliases
+
+
+def _add_generated_names(
+    names: _Names, networks: Mapping[str, Collection[str]], namespace: Namespace
+) -> None:
+    """Give services the name that Compose generates for their first container."""
+    definitions = namespace.model.get("networks", {})
+    for name, keys in networks.items():
+        for key in keys:
+            # On an external network, an access policy could refuse a name that nobody wrote.
+            if not definitions.get(key, {}).get("external"):
+                names.add(f"{namespace.name}-{name}-1", name, key)
 
 
 class _Names:

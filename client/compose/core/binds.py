@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import PurePath
 from typing import Final
@@ -38,10 +38,10 @@ _FILE_NAME: Final = re.compile(
 _ON_NODES: Final = "copy it to the nodes, and write its absolute path there"
 
 
-def iterate_local_binds(model: Section) -> Iterator[Section]:
-    """Yield the bind mounts whose source is a path of the project."""
+def iterate_local_binds(model: Section, origin: str = "project") -> Iterator[Section]:
+    """Yield the bind mounts whose source is a path of the project, or of the `home` folder."""
     for service in model["services"].values():
-        yield from (m for m in service.get("volumes", ()) if m.get("origin") == "project")
+        yield from (m for m in service.get("volumes", ()) if m.get("origin") == origin)
 
 
 @dataclass(slots=True)
@@ -51,6 +51,7 @@ class BindPlacer:
     directory:  the project's folder on the client.
     stored:     what the stack remembers of earlier deploys.
     trees:      the sources of `iterate_local_binds`.
+    vacant:     the sources in the home folder that are missing or empty.
     contents:   receives the data of each new definition's `file`.
     """
 
@@ -58,6 +59,7 @@ class BindPlacer:
     directory: PurePath
     stored: StackProject
     trees: Mapping[str, LocalTree | None]
+    vacant: Collection[str]
     contents: dict[str, bytes]
     _written: set[str] = field(default_factory=set)
     _folders: set[str] = field(default_factory=set)
@@ -122,7 +124,7 @@ class BindPlacer:
     ) -> list[Section]:
         if mount.get("type") != "bind":
             return [mount]
-        if mount.get("origin") == "home":
+        if mount.get("origin") == "home" and not self._is_new_folder(mount):
             text = f"{mount['source']} is in the home folder on this machine, and is not sent"
             remedy = f"move it into the project, or {_ON_NODES}"
             self._add_hazard(HazardKind.NODE, name, mount, text, remedy)
@@ -140,6 +142,11 @@ class BindPlacer:
             # An empty folder in its place would look like a success.
             return [_on_node(mount, source, creates=path in self.stored.Folders)]
         return self._send(service, original, mount, path, tree)
+
+    def _is_new_folder(self, mount: Section) -> bool:
+        """Return whether nodes create a folder that is as empty as the client's."""
+        is_file = _FILE_NAME.fullmatch(posixpath.basename(mount["source"]))
+        return mount["source"] in self.vacant and mount["is_short"] and not is_file
 
     def _check_missing(self, name: str, mount: Section, path: str, *, is_missing: bool) -> None:
         creates = mount.get("bind", {}).get("create_host_path")
@@ -181,6 +188,8 @@ class BindPlacer:
                 remedies.insert(0, "add :ro if tasks only read it")
             if tree is not None and tree.is_folder and path not in self.stored.Folders:
                 remedies.insert(-1, f"keep data in a volume (data:{mount['target']})")
+        if path == "." and path not in self.stored.Folders:
+            remedies.insert(0, "mount only the files and folders in it that tasks need")
         kind = HazardKind.NODE if mount.get("read_only") else HazardKind.DATA
         self._add_hazard(kind, name, mount, text, "; or ".join(remedies))
 

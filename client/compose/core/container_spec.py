@@ -75,7 +75,8 @@ def _convert_image(service: Section, report: Report) -> str:
     try:
         parse_normalized(image)
     except InvalidReference:
-        problem = "is not a valid image name" if image else "needs an image that nodes can pull"
+        missing = "needs an image that nodes can pull: push one, and write its name as `image`"
+        problem = "is not a valid image name" if image else missing
         report.reject(service.locate("image"), problem)
     return image
 
@@ -93,7 +94,8 @@ def _convert_entrypoint(service: Section, report: Report) -> list[str]:
 def _convert_environment(service: Section, report: Report) -> list[str]:
     environment = service.get("environment", {})
     for name, value in environment.items():
-        if value is None:
+        # Projects for Compose list their optional settings so, often hundreds of them.
+        if value is None and not (report.is_compose and report.acts_as_compose):
             report.warn(environment.locate(name), "has no value, and no such variable is set")
     return sorted(key if value is None else f"{key}={value}" for key, value in environment.items())
 

@@ -20,7 +20,7 @@ from api.types.containers import (
 )
 from client.compose.core import readers as r
 from client.compose.core.namespace import Namespace
-from client.compose.core.report import InvalidValue
+from client.compose.core.report import InvalidValue, Report
 from client.compose.core.support import by_defaults, compose_only, ignored, ignored_by_docker
 from client.compose.core.values import Section, Value
 
@@ -165,8 +165,7 @@ def convert_mounts(service: Section, namespace: Namespace) -> list[Mount]:
 def _convert_mount(mount: Section, namespace: Namespace) -> Mount:
     kind, source = mount.get("type", ""), mount.get("source", "")
     options: dict[str, Any] = {}
-    if option := mount.get("relabel"):
-        namespace.report.warn(mount.location, f"the option {option} is ignored: {_NO_SELINUX}")
+    _report_relabel(mount, namespace.report)
     if kind in ("volume", "") and source:
         source, volume = namespace.find("volumes", source, mount.location)
         options["VolumeOptions"] = _convert_volume(mount.get("volume", {}), volume, namespace)
@@ -194,6 +193,16 @@ def _convert_mount(mount: Section, namespace: Namespace) -> Mount:
         Consistency=mount.get("consistency") or UNSET,
         **options,
     )
+
+
+def _report_relabel(mount: Section, report: Report) -> None:
+    if not (option := mount.get("relabel")):
+        return
+    if not report.acts_as_compose:
+        report.warn(mount.location, f"the option {option} is ignored: {_NO_SELINUX}")
+    elif mount["type"] == "bind":  # a node labels a volume without being asked
+        text = "z and Z are ignored on bind mounts: if nodes have selinux-enabled, use volumes"
+        report.warn_once(mount.location, text)
 
 
 def _convert_bind(bind: Section) -> BindOptions:

@@ -21,7 +21,7 @@ _STATE_NAME: Final = re.compile(r".*\.(db|sqlite3?|log|pid|lock|rdb|aof)|acme\.j
 _STATE_TARGET: Final = re.compile(r".*/data/.*\.(json|csv|txt)|/var/(log|spool)/.*")
 _SETTINGS_FOLDER: Final = re.compile(
     r".*\.d|(.*[-_])?init([-_].*|db)?|conf|configs?|certs?|ssl|tls|secrets|keys|scripts|sql|migrations|templates"
-    r"|provisioning|dashboards|html|htdocs"
+    r"|provisioning|dashboards|html|htdocs|healthchecks?|pipelines?"
 )
 _SETTINGS_TARGET: Final = re.compile(r"/docker-entrypoint.*|(/usr/local)?/etc/.+")
 # Images that keep their state beside their settings.

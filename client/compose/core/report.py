@@ -70,6 +70,7 @@ class Report:
         self._is_pinned = is_pinned
         self._warnings: dict[tuple[str, int, str, str], str] = {}
         self._errors: dict[tuple[str, int, str, str], str] = {}
+        self._single_warnings: set[str] = set()
         self._remaining_values = MAX_VALUES
         self._remaining_comparisons = _MAX_COMPARISONS
 
@@ -106,6 +107,12 @@ class Report:
         """Add a warning."""
         self.spend(location, _VALUES_PER_WARNING)
         self._warnings.setdefault(_identify(location, text), location.describe(text))
+
+    def warn_once(self, location: Location, text: str) -> None:
+        """Add a warning that holds for all the files, unless another place has it."""
+        if text not in self._single_warnings:
+            self._single_warnings.add(text)
+            self.warn(location, text)
 
     def warn_of_dialect(self, location: Location, text: str) -> None:
         """Warn that Docker's rule applies here, and that Compose has another."""

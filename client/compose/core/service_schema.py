@@ -27,7 +27,9 @@ from client.compose.core.values import Value
 _RESTART: Final = re.compile(r"|no|always|unless-stopped|on-failure(?::[0-9]{0,9})?")
 _CONDITIONS: Final = {"no": "none", "always": "any", "unless-stopped": "any"}
 _VALUES_PER_SERVICE: Final = 40  # even the smallest service becomes a whole spec
-_NO_FIXED_ADDRESS: Final = "the managers assign the addresses of tasks"
+_NO_FIXED_ADDRESS: Final = (
+    "the managers assign the addresses of tasks; remove it, and connect to the service by its name"
+)
 _NO_HOOKS: Final = "a service has no hooks"
 _USE_CPUS: Final = "limit a service's CPU time with cpus"
 
@@ -89,7 +91,8 @@ def _read_network_mode(value: Value) -> Any:
             reason = "the service would have a network; use one with `internal: true`"
             return refused(reason, even_if_docker_ignores=True)(value)
         case _:
-            return refused("each task has its own namespaces")(value)
+            remedy = "run both programs in one image, or connect to the other service by its name"
+            return refused(f"each task has its own namespaces; {remedy}")(value)
 
 
 def _read_attachment(value: Value) -> Any:

@@ -71,7 +71,7 @@ def convert_stack(
     graph = resolve_dependencies(services, inactive, report)
     jobs = {name for targets in graph.values() for name in targets if targets[name] == COMPLETE}
     joined = {name: get_attachments(service) for name, service in services.items()}
-    aliases = collect_aliases(services, joined, report)
+    aliases = collect_aliases(services, joined, namespace)
     service_specs = [
         convert_service(
             name,

@@ -109,6 +109,17 @@ def test_container_name_and_links_become_aliases_on_shared_networks(folder: Fold
     assert loaded.warnings == ()
 
 
+def test_generated_container_name_is_an_alias_on_the_stacks_own_networks(folder: Folder) -> None:
+    text = stack_file("networks: [default, edge]") + "networks: {edge: {external: true}}"
+
+    networks = get_service(folder.load_new(text)).TaskTemplate.Networks
+
+    assert {n.Target: n.Aliases for n in networks} == {
+        "shop_default": ["shop-web-1", "web"],
+        "edge": ["web"],
+    }
+
+
 def test_link_cannot_take_the_name_of_another_service(folder: Folder) -> None:
     with pytest.raises(ComposeError, match="db would name both db and pg"):
         folder.load_new(stack_file("links: ['pg:db']") + "  db: {image: a}\n  pg: {image: a}")
@@ -130,7 +141,7 @@ def test_names_of_compose_become_valid_and_distinct(folder: Folder) -> None:
     assert len({name.lower() for name in names}) == len(keys) + 3
     assert {network.Target for network in web.TaskTemplate.Networks} < {*names}
     assert f"shop_{web.Labels['skep.depends_on']}" == f"{spec.Services[0].Name}:started"
-    assert spec.Services[0].TaskTemplate.Networks[0].Aliases == ["my.db"]
+    assert spec.Services[0].TaskTemplate.Networks[0].Aliases == ["shop-my.db-1", "my.db"]
     assert get_container(loaded).Configs[0].File.Name == "c_"
 
 
@@ -215,3 +226,10 @@ def test_health_check_without_a_start_period_gets_one(
     check = get_container(folder.load_new(stack_file(keys))).Healthcheck
 
     assert (check.StartPeriod or 0, check.StartInterval or 0) == expected
+
+
+def test_optional_variable_that_is_unset_gets_no_warning(folder: Folder) -> None:
+    text = stack_file("environment: [OPTION]")
+
+    assert folder.load_new(text).warnings == ()
+    assert len(folder.load(text).warnings) == 1

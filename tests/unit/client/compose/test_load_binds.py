@@ -222,6 +222,41 @@ def test_home_folder_and_missing_file_get_a_hazard(folder: Folder, mount: str) -
     assert (_list_files(loaded), len(loaded.hazards)) == ({}, 1)
 
 
+@pytest.mark.parametrize("exists", [False, True])
+def test_home_folder_without_files_is_created_without_a_hazard(
+    folder: Folder, exists: bool
+) -> None:
+    if exists:
+        (folder.path / "state").mkdir()
+
+    loaded = folder.load_new(_bind("~/state:/state"), {"HOME": str(folder.path)})
+
+    assert [mount.BindOptions for mount in get_container(loaded).Mounts] == [_CREATE]
+    assert loaded.hazards == ()
+
+
+@pytest.mark.parametrize("name", ["healthchecks", "pipeline"])
+def test_folder_of_checks_or_pipelines_travels(folder: Folder, name: str) -> None:
+    folder.write(f"{name}/main", "a")
+
+    assert [*_list_files(folder.load_new(_bind(f"./{name}:/{name}")))] == [f"/{name}/main"]
+
+
+@pytest.mark.parametrize(("source", "count"), [("vol", 0), ("./data", 1)])
+def test_selinux_options_get_one_warning_and_only_on_binds(
+    folder: Folder, source: str, count: int
+) -> None:
+    loaded = folder.load_new(_bind(f"{source}:/a:z", f"{source}:/b:Z") + "volumes: {vol: }")
+
+    assert ["selinux-enabled" in warning for warning in loaded.warnings] == [True] * count
+
+
+def test_whole_project_gets_the_advice_to_mount_its_parts(folder: Folder) -> None:
+    (hazard,) = folder.load_new(_bind(".:/sources")).hazards
+
+    assert hazard.Remedy.startswith("mount only the files and folders in it")
+
+
 def test_existing_stack_keeps_its_bind_mounts(folder: Folder) -> None:
     folder.write("a.conf", "a")
 
