@@ -262,7 +262,9 @@ class EngineExecutor:
             return ExitStatus(response.StatusCode, response.Error.Message)
         record = self._env.store.find(container_id)
         was_oom_killed = record is not None and record.state.oom_killed
-        return ExitStatus(response.StatusCode, "out of memory" if was_oom_killed else "")
+        was_interrupted = record is not None and record.stopped_by_user and not response.StatusCode
+        error = "out of memory" if was_oom_killed else ""
+        return ExitStatus(response.StatusCode, error, was_interrupted)
 
     async def wait_drained(self, container_id: str) -> None:
         """Wait briefly until pending connections are accepted and short requests have finished."""

@@ -14,10 +14,14 @@ from api.types.cluster_networks import PortConfig
 
 
 class ExitStatus(Struct, frozen=True):
-    """A container's exit code, and the engine's error message, if any."""
+    """A container's exit code, and the engine's error message, if any.
+
+    was_interrupted:  it exited with 0 because a command such as `docker stop` asked it to.
+    """
 
     code: int
     error: str = ""
+    was_interrupted: bool = False
 
 
 class RunningContainer(Struct, frozen=True):

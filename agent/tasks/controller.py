@@ -195,6 +195,9 @@ class TaskController:
             raise TaskContainerRemoved from error
         if exit_status.code != 0 or cause:
             raise NonZeroExit(exit_status, cause)
+        if exit_status.was_interrupted and is_on(self._task.ServiceLabels, MAY_EXIT):
+            # It has not done its work, so the restart policy must see a failure.
+            raise TaskFailed("task: its container was stopped, as by `docker stop`")
 
     async def _wait_for_ports(self, container_id: str) -> None:
         """Wait until the container listens on its ports, so that it gets no traffic too early.

@@ -12,6 +12,7 @@ from structlog.testing import capture_logs
 
 from agent.core.assignments import AssignmentsMessage
 from agent.core.task_to_container import TemplateNodeInfo
+from agent.ports.executor import ExitStatus
 from agent.ports.task_records import TaskRecord
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from api.errors import Internal, NoSuchImage, SkepError
@@ -419,6 +420,21 @@ async def test_task_that_may_exit_fails_if_a_shutdown_stopped_it(
         await until(lambda: after.records.tasks["t"].status.State > TaskState.RUNNING)
 
     assert after.records.tasks["t"].status.State is state
+
+
+@pytest.mark.parametrize(
+    ("labels", "state"), [({"skep.may-exit": "auto"}, TaskState.FAILED), ({}, TaskState.COMPLETE)]
+)
+async def test_task_that_may_exit_fails_if_a_user_stopped_it(
+    harness: WorkerHarness, labels: dict[str, str], state: TaskState
+) -> None:
+    harness.assign(replace(TASK, ServiceLabels=labels))
+    await harness.reported(TaskState.RUNNING)
+
+    harness.container.exit.set_result(ExitStatus(0, was_interrupted=True))
+
+    await until(lambda: harness.records.tasks["t"].status.State > TaskState.RUNNING)
+    assert harness.records.tasks["t"].status.State is state
 
 
 async def test_new_task_of_a_rollout_is_starting_until_it_listens(harness: WorkerHarness) -> None:
