@@ -69,9 +69,10 @@ def divide_into_steps(
         # There is no release to protect, and scripts expect the services at once.
         return _describe(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
     pulls = _plan_image_step(changeset, changed.values(), baseline)
-    phases = _describe(tx, [*pulls, *steps], changed | {job.spec.Name: job for job in running})
+    early = _list_early_services(graph, changed, baseline) | {*changeset.stopped_first}
+    shown = [*pulls, *_move_to_first(steps, early & changed.keys())]
+    phases = _describe(tx, shown, changed | {job.spec.Name: job for job in running})
     if pulls or len(steps) > 1:
-        early = _list_early_services(graph, changed, baseline) | {*changeset.stopped_first}
         steps = _add_writes(changeset, request, steps, changed, early)
         changeset.target = take_snapshot(tx, changeset.stack, without_ids=changeset.pruned_ids)
         _undo_changes(changeset, request, services.keys() - changed.keys())
@@ -141,6 +142,15 @@ def _list_early_services(
         return set()
     new = changed.keys() - baseline.services.keys() - gates
     return {name for name in new if graph.list_needed([name]).intersection(changed) <= new - gates}
+
+
+def _move_to_first(steps: Sequence[DeployStep], early: set[str]) -> list[DeployStep]:
+    """Return the steps as a plan shows them: with each service in the step that writes it."""
+    first, *later = steps
+    return [
+        replace(first, services=sorted(early.union(first.services))),
+        *(replace(step, services=[n for n in step.services if n not in early]) for step in later),
+    ]
 
 
 def _add_writes(

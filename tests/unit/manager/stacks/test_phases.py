@@ -96,6 +96,15 @@ class TestPlan:
             (P.SERVICES, "web worker"),
         ]
 
+    def test_service_that_starts_early_is_in_the_first_phase(self, shop: Shop) -> None:
+        spec = with_services(app("v1"), service("cache"))
+
+        assert list_phases(shop, spec)[1:] == [
+            (P.DEPENDENCIES, "cache db"),
+            (P.JOBS, "migrate"),
+            (P.SERVICES, "web worker"),
+        ]
+
     def test_later_deploy_names_its_images_and_jobs_and_changes_nothing(self, shop: Shop) -> None:
         shop.deploy(app("v1"))
         version = shop.view.version
