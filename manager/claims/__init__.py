@@ -7,6 +7,7 @@
     core/placement.py    pins a pending task to its home, and explains a wait
     core/task_mounts.py  names a task's unnamed volumes for its node
     core/overlap.py      decides whether an update may run two tasks on one volume
+    core/writers.py      refuses a database's second replica, and warns of others
     core/admission.py    checks the labels
     core/hazards.py      foresees data left behind, for plans; core/warnings.py for other clients
     core/adoption.py     finds data that exists, for adopt.py and for manager/stacks/homes.py

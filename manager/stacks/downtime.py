@@ -25,8 +25,10 @@ from manager.core.store.transaction import Transaction
 from manager.drain.core import budget
 from manager.drain.core.order import takes_traffic
 from manager.stacks.changeset import Changeset
+from manager.stacks.core.ended import has_ended_server, list_completed_tasks
 from manager.stacks.core.members import list_services
 from manager.stacks.core.order import explain_conflict, explain_no_overlap
+from manager.stacks.core.slots import count_wanted_tasks
 
 _START_FIRST: Final = "`order: start-first` under `deploy.{config}`"
 _IF_SHARED: Final = "only if two tasks may write there at once (never for a database)"
@@ -57,6 +59,26 @@ def list_downtime_hazards(
                 Object=f"service {service.spec.Name}",
                 Message=f"requests fail until its new task runs: the old one stops first, {gap[0]}",
                 Remedy=gap[1],
+            )
+
+
+def list_outage_hazards(changeset: Changeset) -> Iterator[Hazard]:
+    """Yield a hazard for each service that is down, and that the deploy leaves as it is."""
+    tx = changeset.tx
+    changed_ids = {*changeset.pruned_ids, *(watched.id for watched in changeset.watched)}
+    for service in list_services(tx, changeset.stack):
+        if service.id in changed_ids or service.job is not None:
+            continue
+        is_up = any(map(is_target, tx.tasks.by(service=service.id)))
+        if is_up or not count_wanted_tasks(tx, service):
+            continue
+        is_done = list_completed_tasks(tx, service, tx.now_ns)
+        if not is_done or has_ended_server(tx, service, tx.now_ns):
+            yield Hazard(
+                Kind=HazardKind.DOWNTIME.value,
+                Object=f"service {service.spec.Name}",
+                Message="it has no healthy task now, and is neither changed nor waited for",
+                Remedy="`skep status` shows the cause",
             )
 
 

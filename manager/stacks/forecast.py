@@ -15,7 +15,7 @@ from manager.inventory.core.hazards import list_data_hazards
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.members import list_services
 from manager.stacks.core.trial import forecast_tasks
-from manager.stacks.downtime import list_downtime_hazards
+from manager.stacks.downtime import list_downtime_hazards, list_outage_hazards
 
 
 def forecast_changes(changeset: Changeset) -> list[StackChange]:
@@ -23,6 +23,8 @@ def forecast_changes(changeset: Changeset) -> list[StackChange]:
     tx = changeset.tx
     forecasts = _try_scheduler(changeset)
     changeset.hazards += list_downtime_hazards(changeset, forecasts)
+    if changeset.defaults is not StackDefaults.V0_3:
+        changeset.hazards += list_outage_hazards(changeset)
     for service in filter(None, map(tx.services.get, changeset.pruned_ids)):
         live = sum(map(_is_live, tx.tasks.by(service=service.id)))
         forecasts[service.spec.Name] = TaskForecast(Stopped=live)

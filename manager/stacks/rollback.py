@@ -23,6 +23,7 @@ from manager.core.store.transaction import Transaction
 from manager.stacks.apply import apply_snapshot
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.admission import check_deadline
+from manager.stacks.core.ended import iter_rerun_hazards
 from manager.stacks.core.history import find_latest, find_matching, list_revisions
 from manager.stacks.core.machine import fail
 from manager.stacks.core.members import list_services, take_snapshot
@@ -149,6 +150,7 @@ def _hurry(tx: Transaction, stack: str, request: StackRollbackRequest) -> None:
 
 def _to_rollback_plan(changeset: Changeset, number: int) -> StackRollbackPlan:
     changes = forecast_changes(changeset)
+    changeset.hazards += iter_rerun_hazards(changeset.tx, changes)
     return StackRollbackPlan(
         Stack=changeset.stack,
         Revision=number,

@@ -11,6 +11,7 @@ from api.types.services import ServiceSpec
 from api.types.stacks import FieldChange, StackDefaults
 from api.types.tasks import Placement
 from manager.autoscale.core.count import is_scaled_automatically, keep_count
+from manager.claims.core.writers import check_writers
 from manager.cluster.services.create import add_service
 from manager.cluster.services.references import resolve_networks
 from manager.cluster.services.update import (
@@ -35,6 +36,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.validate.services import check_service_spec
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.diff import diff_specs, keep_equivalent_tasks
+from manager.stacks.core.ended import has_ended_server
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.order import keep_unset_order
 from manager.stacks.core.progress import has_stalled
@@ -62,6 +64,9 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
         return
     spec = keep_count(service, inherit_from(service.spec, resolve_networks(tx, spec)))
     spec = keep_equivalent_tasks(service.spec, spec)
+    if spec.TaskTemplate == service.spec.TaskTemplate and has_ended_server(tx, service, tx.now_ns):
+        forced = replace(spec.TaskTemplate, ForceUpdate=spec.TaskTemplate.ForceUpdate + 1)
+        spec = replace(spec, TaskTemplate=forced)
     registry_auth = saved.registry_auth or service.registry_auth
     fields = _diff(tx, service.spec, spec)
     ends_canary = changeset.skips_canary and active_rollout(tx, service.id) is not None
@@ -79,6 +84,7 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
         changeset.monitor,
         skips_rollout=changeset.skips_canary,
     )
+    changeset.hazards += check_writers(tx, service, updated)
     rollout = active_rollout(tx, service.id)
     is_empty = spec.Mode.Replicated is not None and not spec.Mode.Replicated.Replicas
     # The autoscaler gives a rollout its first task.

@@ -6,16 +6,22 @@ from manager.claims.core.hazards import iter_hazards
 from manager.claims.core.homes import State, get_service_user, iter_mounting, may_have_claims
 from manager.claims.core.mounts import describe_data
 from manager.claims.core.overlap import find_exclusive_source
+from manager.claims.core.writers import check_writers
 from manager.core.objects.service import Service
 
 
 def list_update_warnings(state: State, old: Service, new: Service) -> list[str]:
-    """Return a warning for the data that an update of one service leaves behind."""
+    """Return a warning for the data that an update of one service leaves behind, or endangers.
+
+    Errors:  as `check_writers`.
+    """
     if not may_have_claims(state, old):
         return []
     name = old.spec.Name
     before, after = ({name: get_service_user(state, service)} for service in (old, new))
-    hazards = dict.fromkeys(iter_hazards(state, before, after, ()))
+    hazards = dict.fromkeys(
+        [*iter_hazards(state, before, after, ()), *check_writers(state, old, new)]
+    )
     return [f"{hazard.Message}: {hazard.Remedy}" for hazard in hazards]
 
 

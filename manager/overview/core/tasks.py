@@ -9,6 +9,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from api.compose_labels import MAY_EXIT
 from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
 from api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, TaskState
@@ -29,6 +30,7 @@ from manager.core.task_summaries import TaskSummaries
 from manager.drain.core.lifecycle import is_healthy
 from manager.overview.core.crash_loops import check_crash_loop, list_looping_tasks
 from manager.overview.core.finding import FindingSubject, suggest_task_list
+from manager.stacks.core.ended import is_ended_server
 
 SLOW_START_NS: Final = 5 * 60 * 10**9
 """A task that has not started after this time is a problem, even without an error."""
@@ -46,6 +48,12 @@ class _Cause(Struct, frozen=True):
     message: str
     level: Level = Level.ERROR
     log_task_id: str = ""
+
+
+_SERVER_ENDED: Final = _Cause(
+    "exited",
+    "it has exited with 0, although other services need it; `restart: always` would restart it",
+)
 
 
 class SlotCounts(Struct, frozen=True):
@@ -90,14 +98,15 @@ def _check_slots(
         tasks
         for tasks in slots
         if not any(_is_fine(view, t, now_ns) for t in tasks)
-        and not has_completed(max(tasks, key=lambda task: task.meta.created_ns))
+        and not _has_done_its_work(view, service, max(tasks, key=lambda task: task.meta.created_ns))
     ]
     running = len(slots) - len(unfilled) + (0 if known is None else known.steady_count)
     wanted = len(slots)
     if service.job is None:
         wanted = get_replicas(service.spec) if node_ids is None else len(node_ids)
     if running >= wanted:
-        if node_ids is None:  # a global service also depends on the nodes' labels
+        # A global service also depends on the nodes' labels, and one that ends on its dependents.
+        if node_ids is None and MAY_EXIT not in service.spec.Labels:
             summaries.put("is_complete", service, value=True)
         return
     causes = [_find_cause(view, service, tasks, now_ns) for tasks in unfilled]
@@ -112,15 +121,18 @@ def _check_slots(
             return
     elif cause.reason == "slow-start" and dependencies:
         cause = replace(cause, message=f"{_SLOW_START}: waits for {dependencies}")
-    name = service.spec.Name
-    command = suggest_task_list(service.spec)
-    if cause.log_task_id:
-        command = f"docker service logs --tail 20 {cause.log_task_id}"
-    elif cause.reason == "volume":
-        command = "skep claim ls"
+    name, command = service.spec.Name, _suggest_command(service, cause)
     counts = f"{running} of {wanted} tasks run: " if service.job is None else ""
     message = counts + cause.message
     yield FindingSubject("service", name).report(cause.level, cause.reason, message, command)
+
+
+def _suggest_command(service: Service, cause: _Cause) -> str:
+    if cause.log_task_id:
+        return f"docker service logs --tail 20 {cause.log_task_id}"
+    if cause is _SERVER_ENDED:
+        return f"docker service update --force {service.spec.Name}"
+    return "skep claim ls" if cause.reason == "volume" else suggest_task_list(service.spec)
 
 
 def _list_slot_tasks(view: View, service: Service, slots: Collection[int]) -> list[Task]:
@@ -161,11 +173,17 @@ def _is_fine(view: View, task: Task, now_ns: int) -> bool:
     return is_up(view.nodes.get(task.node_id))
 
 
+def _has_done_its_work(view: View, service: Service, task: Task) -> bool:
+    return has_completed(task) and not is_ended_server(view, service, task)
+
+
 def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) -> _Cause:
     newest = max(tasks, key=lambda task: (task.meta.created_ns, task.attempt))
     if is_refused_by_scheduler(newest):
         is_bound = newest.status.Err.startswith(WAITS_FOR_DATA)
         return _Cause("volume" if is_bound else "no-node", newest.status.Err)
+    if is_ended_server(view, service, newest):
+        return _SERVER_ENDED
     if is_finished(newest, now_ns):
         prefix = "not restarted" if service.job is None else "the job failed"
         cause = _describe_failure(newest, prefix, "exited")

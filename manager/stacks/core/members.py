@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from api.types.cluster_networks import NetworkAttachmentConfig
 from api.types.services import ServiceSpec
 from api.types.stacks import NAMESPACE_LABEL
+from manager.core.dependencies import Dependency, find_service, parse_dependencies
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
 from manager.core.objects.secret import Secret
@@ -84,3 +85,13 @@ def with_network_names(view: View | Transaction, spec: ServiceSpec) -> ServiceSp
 
     template = replace(spec.TaskTemplate, Networks=rename(spec.TaskTemplate.Networks))
     return replace(spec, TaskTemplate=template, Networks=rename(spec.Networks))
+
+
+def list_dependencies_on(view: View | Transaction, service: Service) -> list[Dependency]:
+    """Return the dependencies that the services of its stack have on a service."""
+    return [
+        dependency
+        for other in list_services(view, service.spec.Labels.get(NAMESPACE_LABEL, ""))
+        for dependency in parse_dependencies(other.spec)
+        if (target := find_service(view, other.spec, dependency.name)) and target.id == service.id
+    ]

@@ -375,6 +375,64 @@ def test_docker_is_warned_of_a_renamed_volume_and_of_a_renamed_service(shop) -> 
     assert "instead of the volume pg on host-w1" in " ".join(updated.Warnings)
 
 
+@pytest.mark.parametrize("mount", [DATA, FOLDER], ids=["named", "folder"])
+def test_plan_and_docker_warn_of_a_second_writer(shop, mount) -> None:
+    shop.deploy(stack(app("db", mount)))
+    shop.volume_nodes, stored, scaled = None, shop.get("db"), app("db", mount, count=2)
+
+    (hazard,) = list_hazards(shop.plan(stack(scaled)))
+    updated = shop.call(update_service(shop.env, stored.id, stored.meta.version_index, scaled))
+
+    assert "destroys a database" in hazard
+    assert hazard in " ".join(updated.Warnings)
+    assert list_hazards(shop.plan(stack(app("db", mount, count=3)))) == []
+
+
+def test_database_gets_no_second_replica_on_its_volume(shop) -> None:
+    client = app("web", labels={"skep.depends_on": "db"})
+    shop.deploy(stack(app("db", DATA), client))
+    scaled = app("db", DATA, count=2)
+
+    (error,) = shop.plan(stack(scaled, client)).Errors
+    with pytest.raises(InvalidSpec, match="destroys a database"):
+        shop.update("db", scaled)
+
+    assert "skep.volume=shared" in error
+    shared = app("db", volume("pg", use="shared"), count=2)
+    assert shop.plan(stack(shared, client)).Errors == []
+
+
+def test_service_that_was_scaled_down_may_return_to_its_count(shop) -> None:
+    spec = stack(app("files", DATA, count=2), app("web", labels={"skep.depends_on": "files"}))
+    shop.volume_nodes = None
+    shop.deploy(spec)
+    shop.update("files", app("files", DATA))
+
+    plan = shop.plan(spec)
+
+    assert (plan.Errors, plan.Hazards) == ([], [])
+
+
+@pytest.mark.parametrize("mount", [UNNAMED, volume("uploads", use="shared")])
+def test_replicas_with_their_own_or_a_shared_volume_are_no_hazard(shop, mount) -> None:
+    shop.deploy(stack(app("db", mount)))
+
+    assert list_hazards(shop.plan(stack(app("db", mount, count=2)))) == []
+
+
+def test_deploy_names_an_unchanged_service_that_is_down(shop) -> None:
+    spec = stack(app("db", DATA), app("idle", count=0))
+    shop.deploy(spec)
+    assert shop.start(spec).Hazards == []
+    shop.change_node(shop.list_nodes("db")[0], Availability="drain")
+    shop.wait(10)
+
+    response = shop.start(spec)
+
+    assert response.IsUnchanged
+    assert [(h.Kind, h.Object) for h in response.Hazards] == [("downtime", "service shop_db")]
+
+
 def test_plan_names_a_global_service_that_cannot_follow_a_volume(shop) -> None:
     plan = shop.plan(stack(app("db", DATA), app("agent", DATA, mode=GLOBAL)))
 

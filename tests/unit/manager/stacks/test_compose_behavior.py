@@ -10,10 +10,19 @@ from api.types.cluster_networks import PortConfig
 from api.types.containers import Mount
 from api.types.projects import StackProject
 from api.types.services import ServiceSpec, UpdateConfig
-from api.types.stacks import DeployState, StackDefaults, StackSettings
+from api.types.stacks import (
+    DeployState,
+    StackDefaults,
+    StackRollbackRequest,
+    StackSettings,
+    StackSpec,
+)
 from api.types.tasks import RestartPolicy, TaskState
 from manager.core.dependencies import Condition, meets_condition
+from manager.overview.core.overview import Observations, build_overview
 from manager.stacks.core.history import get_settings
+from manager.stacks.rollback import plan_rollback
+from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
 from tests.unit.manager.core.orchestrator.world import replicas
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
@@ -83,6 +92,69 @@ def test_command_that_ends_replaces_a_running_task(shop: Shop) -> None:
 def test_command_that_fails_still_fails_the_deploy(shop: Shop) -> None:
     assert shop.deploy(stack(service("web"))) is DeployState.DEPLOYED
     assert shop.deploy(stack(service("web"), _setup(BROKEN))) is DeployState.ROLLED_BACK
+
+
+def _database_and_client(condition: str, restart: str = "on-failure") -> StackSpec:
+    policy = RestartPolicy(Condition=restart)
+    return stack(
+        service("db", "db", replicas(1), labels={MAY_EXIT: "auto"}, restart=policy),
+        service("web", labels={"skep.depends_on": f"db:{condition}"}),
+    )
+
+
+def _end_database(shop: Shop, after_s: int) -> None:
+    shop.wait(after_s)
+    (task,) = live_tasks(shop.view, shop.get("db"))
+    _set_state(shop, task.id, TaskState.COMPLETE)
+    shop.wait(10)
+
+
+def _list_problems(shop: Shop) -> list[tuple[str, str]]:
+    observed = Observations(has_leader=True, voters=[], gateway_reports={})
+    problems = build_overview(shop.view, observed, shop.clock.now_ns()).Problems
+    return [
+        (finding.Reason, finding.Command) for finding in problems if "shop_db" in finding.Command
+    ]
+
+
+@pytest.mark.parametrize(("condition", "after_s"), [("healthy", 5), ("started", 300)])
+def test_server_that_ends_is_reported_and_the_next_deploy_starts_it(
+    shop: Shop, condition: str, after_s: int
+) -> None:
+    spec = _database_and_client(condition)
+    shop.deploy(spec)
+
+    _end_database(shop, after_s)
+
+    assert _list_problems(shop) == [("exited", "docker service update --force shop_db")]
+    assert shop.deploy(spec) is DeployState.DEPLOYED
+    assert _list_states(shop, "db") == [TaskState.COMPLETE, TaskState.RUNNING]
+    assert (_list_problems(shop), shop.plan(spec).Changes) == ([], [])
+
+
+@pytest.mark.parametrize(("condition", "restart"), [("started", "on-failure"), ("healthy", "none")])
+def test_setup_that_ends_after_its_deploy_has_done_its_work(
+    shop: Shop, condition: str, restart: str
+) -> None:
+    spec = _database_and_client(condition, restart)
+    shop.deploy(spec)
+
+    _end_database(shop, 30)
+
+    plan = shop.plan(spec)
+    assert (_list_problems(shop), plan.Changes, plan.Hazards) == ([], [], [])
+
+
+def test_rollback_names_the_command_that_it_runs_again(shop: Shop) -> None:
+    _end_with_0(shop, "v1", "v2")
+    shop.deploy(stack(_setup("v1")))
+    assert shop.plan(stack(_setup("v2"))).Hazards == []
+    shop.deploy(stack(_setup("v2")))
+
+    (hazard,) = shop.call(plan_rollback(shop.env, "shop", StackRollbackRequest())).Hazards
+
+    assert (hazard.Kind, hazard.Object) == ("data", "service shop_setup")
+    assert "service_completed_successfully" in hazard.Remedy
 
 
 def _list_targets(shop: Shop, network_name: str) -> set[str]:

@@ -1,0 +1,77 @@
+"""Tell a server that has ended with 0 from a command that has done its work.
+
+Both have the label `skep.may-exit`, and neither is restarted. But `skep status` reports the server,
+and the next deploy starts it again, as `docker compose up` does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from api.compose_labels import MAY_EXIT, is_on
+from api.types.hazards import Hazard, HazardKind
+from api.types.stacks import NAMESPACE_LABEL, StackChange
+from api.types.tasks import RestartCondition
+from manager.core.completion import has_completed
+from manager.core.dependencies import Condition
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.defaults import SECOND_NS, restart_policy
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.stacks.core.history import list_revisions
+from manager.stacks.core.members import list_dependencies_on
+from manager.stacks.core.slots import group_slots
+
+_LONG_RUN_NS: Final = 300 * SECOND_NS
+
+
+def list_completed_tasks(view: View | Transaction, service: Service, now_ns: int) -> list[Task]:
+    """Return the last task of each slot that has ended with 0, and stays empty."""
+    if service.job is not None or not is_on(service.spec.Labels, MAY_EXIT):
+        return []
+    slots = group_slots(view, service, now_ns).values()
+    return [tasks[-1] for tasks in slots if all(map(has_completed, tasks))]
+
+
+def has_ended_server(view: View | Transaction, service: Service, now_ns: int) -> bool:
+    """Return whether a slot of a service is empty because its server has ended."""
+    tasks = list_completed_tasks(view, service, now_ns)
+    return any(is_ended_server(view, service, task) for task in tasks)
+
+
+def is_ended_server(view: View | Transaction, service: Service, task: Task) -> bool:
+    """Return whether other services still need a task that has ended with 0.
+
+    A setup also has dependents, and may be healthy for a while. But it ends soon.
+    """
+    if not has_completed(task) or not task.running_ns:
+        return False
+    if restart_policy(task.spec).condition is RestartCondition.NONE:
+        return False
+    stack = service.spec.Labels.get(NAMESPACE_LABEL, "")
+    conditions = {dependency.condition for dependency in list_dependencies_on(view, service)}
+    if conditions and task.ended_ns - task.running_ns >= _LONG_RUN_NS:
+        return True
+    return Condition.HEALTHY in conditions and any(
+        revision.state.is_final and task.running_ns < revision.meta.updated_ns < task.ended_ns
+        for revision in list_revisions(view, stack)
+    )
+
+
+def iter_rerun_hazards(tx: Transaction, changes: Iterable[StackChange]) -> Iterator[Hazard]:
+    """Yield a hazard for each command that has done its work, and that a rollback runs again."""
+    for change in changes:
+        service = tx.services.find(name=change.Name) if change.Tasks else None
+        if service is None or change.Tasks is None or not change.Tasks.Replaced:
+            continue
+        tasks = list_completed_tasks(tx, service, tx.now_ns)
+        if tasks and not any(is_ended_server(tx, service, task) for task in tasks):
+            yield Hazard(
+                Kind=HazardKind.DATA.value,
+                Object=f"service {change.Name}",
+                Message="its command has ended, and runs again as in the earlier release",
+                Remedy="if it is a migration, let a service depend on it with `condition: "
+                "service_completed_successfully`: a rollback runs no such job",
+            )
