@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from hashlib import sha256
 from typing import Final
 
-from api.access.fields.mounts import list_target_requirements
+from api.mount_targets import clean_target, is_runtime_target
 from api.types.containers import Mount
 
 MAX_UNNAMED_VOLUMES: Final = 32
@@ -22,11 +22,6 @@ _SCRATCH_DIRECTORIES: Final = frozenset(
     {"/tmp", "/var/tmp", "/run", "/var/run", "/dev/shm"}  # noqa: S108 - in the container
 )
 _SUFFIX: Final = re.compile(r"[A-Za-z0-9_]{0,24}-[0-9a-f]{8}")
-
-
-def clean_target(target: str) -> str:
-    """Return the one spelling of a path in a container."""
-    return "/" + posixpath.normpath(f"/{target}").lstrip("/")
 
 
 def name_unnamed_volume(service_name: str, slot: int, target: str) -> str:
@@ -54,5 +49,5 @@ def build_image_mounts(
     return [
         Mount(Type="volume", Source=name_unnamed_volume(service_name, slot, target), Target=target)
         for target in targets[:MAX_UNNAMED_VOLUMES]
-        if not list_target_requirements(target, "")
+        if not is_runtime_target(target)
     ]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import posixpath
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Final
@@ -10,6 +9,7 @@ from typing import Final
 from api.access.fields.rules import require_if
 from api.access.rights import Requirement
 from api.errors import InvalidArgument
+from api.mount_targets import clean_target, is_runtime_target
 from api.types.access import AccessScope, Entitlement
 from api.types.containers import BindOptions, Mount, TmpfsOptions, VolumeDriverConfig
 
@@ -19,8 +19,6 @@ _HARMLESS_FLAGS: Final = frozenset(
     {"", "defaults", "ro", "rw", "exec", "noexec", "suid", "nosuid", "nodev", "noatime", "relatime"}
 )
 _TMPFS_OPTIONS: Final = _HARMLESS_FLAGS | {"size", "mode", "uid", "gid", "nr_inodes"}
-# The runtime writes to files in these directories, and masks others, while it still is root.
-_RUNTIME_DIRECTORIES: Final = frozenset({"/dev", "/dev/pts", "/proc", "/sys"})
 
 
 def list_mount_requirements(
@@ -56,9 +54,8 @@ def list_mount_requirements(
 
 def list_target_requirements(target: str, field: str) -> list[Requirement]:
     """Return the requirements of a mount's path in the container."""
-    path = "/" + posixpath.normpath(f"/{target}").lstrip("/")
-    is_unsafe = path in _RUNTIME_DIRECTORIES or path.startswith("/proc/")
-    return require_if(is_unsafe, f"{field} at {path}", Entitlement.SECURITY_OPTIONS)
+    path = clean_target(target)
+    return require_if(is_runtime_target(path), f"{field} at {path}", Entitlement.SECURITY_OPTIONS)
 
 
 def list_bind_requirements(

@@ -10,13 +10,14 @@ from msgspec import Struct
 
 from api.container_templates import TemplateContext, build_expander
 from api.errors import SkepError
+from api.mount_targets import clean_target
 from api.templates.limits import Budget
 from api.types.claims import VolumeUse, get_volume_use
 from api.types.containers import Mount
 from api.types.node_volumes import VolumeStorage, classify_storage
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec
-from api.unnamed_volumes import clean_target, name_unnamed_volume
+from api.unnamed_volumes import name_unnamed_volume
 
 # Each node has its own, and a service that mounts them wants those of the node that it runs on.
 _SYSTEM_TREES: Final = (

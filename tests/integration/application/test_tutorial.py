@@ -40,7 +40,7 @@ def test_shop_loses_no_order_and_fails_no_request():
             shop.wait_until_served("1")
 
             node = shop.find_machine("db").hostname
-            output = shop.run(f"NODE={node}\n{example('tutorial.md', 'drain')}")
+            output = shop.run(example("tutorial.md", "drain", {"$NODE": node}))
             assert f"waits for the volume shop_pgdata on {node}" in output
 
             shop.check_data()

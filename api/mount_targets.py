@@ -1,0 +1,20 @@
+"""The paths at which containers get their mounts."""
+
+from __future__ import annotations
+
+import posixpath
+from typing import Final
+
+# The runtime writes to files in these directories, and masks others, while it still is root.
+_RUNTIME_DIRECTORIES: Final = frozenset({"/dev", "/dev/pts", "/proc", "/sys"})
+
+
+def clean_target(target: str) -> str:
+    """Return the one spelling of a path in a container."""
+    return "/" + posixpath.normpath(f"/{target}").lstrip("/")
+
+
+def is_runtime_target(target: str) -> bool:
+    """Return whether a mount at this path could mislead the container's runtime."""
+    path = clean_target(target)
+    return path in _RUNTIME_DIRECTORIES or path.startswith("/proc/")
