@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+import sys
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
@@ -13,6 +15,7 @@ from api.errors import InvalidArgument, SkepError
 from api.types.stacks import (
     DEFAULT_DEADLINE_NS,
     DeployState,
+    PlannedPhase,
     StackDefaults,
     StackDeployRequest,
     StackDeployResponse,
@@ -166,12 +169,19 @@ def _plan(args: argparse.Namespace) -> int:
     print_hazards(plan.Hazards)
     for warning in plan.Warnings:
         print_warning(warning)
+    _print_phases(args, plan.Phases)
     print_object(args, plan, [plan.ID] if args.quiet else format_plan(plan))
     if plan.Errors:
         raise SkepError(
             "\n  ".join([f"a deploy of stack {plan.Stack} would be refused:", *plan.Errors])
         )
     return ExitCode.CHANGES if plan.Changes and args.detailed_exitcode else ExitCode.OK
+
+
+def _print_phases(args: argparse.Namespace, phases: Sequence[PlannedPhase]) -> None:
+    """Use the standard error: scripts of release 0.3.0 read the changes from the output."""
+    if not args.quiet and not args.format:
+        print_lines(format_phases(phases), sys.stderr)
 
 
 def _add_deploy_arguments(parser: argparse.ArgumentParser) -> None:
@@ -266,13 +276,13 @@ def _start(
     print_hazards(response.Hazards)
     for warning in response.Warnings:
         print_warning(warning)
+    _print_phases(args, response.Phases)
     if response.IsUnchanged:
         lines = [f"Stack {stack} has no changes, and stays at revision {response.Revision}."]
     else:
         action = "Undoing" if response.IsAborted else "Deploying"
         lines = [
             *format_changes(response.Changes),
-            *format_phases(response.Phases),
             f"{action} revision {response.Revision} of stack {stack}.",
         ]
     if response.IsUnchanged or args.detach:

@@ -55,7 +55,6 @@ _DURATION_PATH = re.compile(
 def format_plan(plan: StackPlan) -> Iterator[str]:
     """Yield a plan's changes, and a line that sums them up."""
     yield from format_changes(plan.Changes)
-    yield from format_phases(plan.Phases)
     counts = Counter(change.Action for change in plan.Changes)
     if plan.Errors:
         return

@@ -243,15 +243,20 @@ def test_cluster_of_the_third_release_keeps_its_tasks_and_its_behavior(tmp_path:
         check = first.skep("upgrade", "--check")
         assert "compatibility" not in check
         assert "corrections since 0.3.0" in check
+        file = tmp_path / "new.yml"
+        file.write_text("services: {app: {image: busybox}}")
+        plan = f"skep stack plan --resolve-image never -c {file} new"
 
         for host, program in ((second, None), (second, release), (second, None), (first, None)):
             assert _schema(first) == 3
+            assert "the new stack new gets the defaults 0.3.0" in shell.run(second, plan)
             host.change_release(program)
             wait_for_managers(host, 2)
             wait_for_node_state(host, host, "Ready")
             assert _update_state(host) == "updating"
         wait_until(lambda: _schema(first) == CLUSTER_SCHEMA, "the new schema")
 
+        assert "defaults 0.3.0" not in shell.run(second, plan)
         assert container_ids(hosts) == before
         assert first.skep("compatibility", "show", "-q") == "0.3.0\n"
         state_id = first.get("/services/web/rollout")["StateID"]
