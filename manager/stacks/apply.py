@@ -117,6 +117,11 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
 
     def write(changeset: Changeset, saved: SavedService) -> None:
         spec = with_newest_contents(changeset.tx, saved.spec)
+        present = changeset.tx.services.find(name=spec.Name)
+        if present is not None and changeset.defaults is not StackDefaults.V0_3:
+            # An earlier count of forced updates would only restart the service, such as a database.
+            count = present.spec.TaskTemplate.ForceUpdate
+            spec = replace(spec, TaskTemplate=replace(spec.TaskTemplate, ForceUpdate=count))
         restore_service(changeset, replace(saved, spec=spec))
 
     snapshot = keep_credentials(changeset, snapshot)

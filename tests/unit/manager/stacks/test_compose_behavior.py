@@ -145,6 +145,20 @@ def test_setup_that_ends_after_its_deploy_has_done_its_work(
     assert (_list_problems(shop), plan.Changes, plan.Hazards) == ([], [], [])
 
 
+def test_rollback_does_not_restart_a_service_because_it_was_restarted(shop: Shop) -> None:
+    shop.deploy(stack(service("db"), service("web")))
+    spec = shop.get("db").spec
+    shop.update("db", replace(spec, TaskTemplate=replace(spec.TaskTemplate, ForceUpdate=1)))
+    shop.wait(30)
+    shop.deploy(stack(service("db"), service("web", "v2")))
+    task_ids = [task.id for task in live_tasks(shop.view, shop.get("db"))]
+
+    assert shop.roll_back(1) is DeployState.DEPLOYED
+
+    assert shop.images["web"] == ["v1", "v1"]
+    assert [task.id for task in live_tasks(shop.view, shop.get("db"))] == task_ids
+
+
 def test_rollback_names_the_command_that_it_runs_again(shop: Shop) -> None:
     _end_with_0(shop, "v1", "v2")
     shop.deploy(stack(_setup("v1")))
