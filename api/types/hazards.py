@@ -18,6 +18,8 @@ class HazardKind(StrEnum):
     """Nodes may be unable to pull an image."""
     NODE = "node"
     """A task needs something that its node may lack, such as the source of a bind mount."""
+    FILE = "file"
+    """The files are read by other rules than their author may expect."""
 
 
 class Hazard(Struct, frozen=True, kw_only=True):

@@ -163,7 +163,7 @@ def _is_for_swarm(request: _Request) -> bool:
 
 def _with_hazard(loaded: LoadedStack, message: str, remedy: str) -> LoadedStack:
     subject = f"stack {loaded.spec.Name}"
-    hazard = Hazard(Kind=HazardKind.CREDENTIAL, Object=subject, Message=message, Remedy=remedy)
+    hazard = Hazard(Kind=HazardKind.FILE, Object=subject, Message=message, Remedy=remedy)
     return replace(loaded, hazards=(hazard, *loaded.hazards))
 
 

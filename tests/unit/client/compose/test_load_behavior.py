@@ -80,7 +80,7 @@ def test_name_changes_the_dialect_with_a_hazard(folder: Folder) -> None:
     loaded = _load_named(folder, "\nname: shop", _settings_after(_load_named(folder, _PLACED)))
 
     assert get_container(loaded).Env == _BY_COMPOSE
-    assert [hazard.Kind for hazard in loaded.hazards] == ["credential"]
+    assert [hazard.Kind for hazard in loaded.hazards] == ["file"]
 
 
 def test_stack_that_is_switched_to_the_new_defaults_keeps_its_values(folder: Folder) -> None:
