@@ -85,7 +85,13 @@ def add_derived_objects(tx: Transaction) -> None:
             )
         )
         tx.claims.create(
-            Claim(id=claim_id(name, 1), service_name=name, slot=1, owner=get_owner(service))
+            Claim(
+                id=claim_id(name, 1),
+                service_name=name,
+                slot=1,
+                node_id="n1",
+                owner=get_owner(service),
+            )
         )
 
 
