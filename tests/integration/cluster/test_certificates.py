@@ -112,11 +112,14 @@ def is_renewed(host: Host) -> bool:
 
 def test_node_removed_during_root_rotation_is_told_to_leave(cluster: Cluster) -> None:
     """The removed node does not block the rotation, and can rejoin after it leaves."""
-    first, _, worker = cluster
+    first, second, worker = cluster
     worker.stop()
     first.docker("swarm", "ca", "--rotate", "--detach")
     first.docker("node", "rm", "--force", worker.hostname)
     wait_until(lambda: not is_rotating(first), "the rotation to end", 60)
+    # A manager that still has the old root would refuse the node for its removal instead.
+    for manager in (first, second):
+        wait_until(partial(trusts_only, manager, root_certificate(first)), "the old root to go")
 
     worker.start()
     wait_until(lambda: "leave --force" in worker.info()["Error"], "the node to know", 60)
