@@ -32,6 +32,7 @@ _REFS = {
     "volumes": ["shop_marked"],
     "images": ["shop-marked", "shop-committed"],
 }
+_OWN_REFS = {"JobRunInspect": ["shop_job"]}
 _QUERIES = {
     "CanI": "verb=list&kind=service",
     "ClusterEventStream": "since=0&follow=0",
@@ -72,6 +73,10 @@ def create_marked_objects(deployer, directory):
         "service", "update", "--detach", "--replicas=1", f"--env-add=NEW={MARKER}", "shop_marked"
     )
     docker(
+        "service", "create", "--detach", "--name=shop_job", "--no-resolve-image", stack,
+        "--mode=replicated-job", f"--env=PASS={MARKER}", "busybox", "sh", "-c", "echo $PASS",
+    )  # fmt: skip
+    docker(
         "run", "--detach", "--name=shop_marked", f"--label={_CREDENTIAL}",
         "--volume=shop_marked:/data", "--network=shop_marked_local",
         *_RUN_FLAGS, "shop-marked", "sh", "-c", _PROGRAM,
@@ -83,7 +88,7 @@ def create_marked_objects(deployer, directory):
     docker("cp", f"shop_marked:/tmp/{MARKER}-variable", str(directory))
     command = {"Cmd": ["echo", f"{MARKER}-exec"]}
     exec_id = deployer.request("POST", "/containers/shop_marked/exec", command)[1]["Id"]
-    task = next(t for t in deployer.request("GET", "/tasks")[1] if MARKER in json.dumps(t))
+    task = next(t for t in deployer.request("GET", "/tasks")[1] if "shop_marked" in json.dumps(t))
     return _REFS | {
         "containers": ["shop_marked", task["ID"], task["Status"]["ContainerStatus"]["ContainerID"]],
         "exec": [exec_id],
@@ -99,7 +104,8 @@ def read_everything(user, refs):
     for operation in _list_read_operations():
         assert operation.method in ("GET", "HEAD"), f"{operation.name} needs a request of its own"
         prefix, has_target, rest = operation.path.partition("{")
-        for ref in refs[prefix.strip("/")] if has_target else [""]:
+        targets = refs[prefix.strip("/")] if has_target else [""]
+        for ref in _OWN_REFS.get(operation.name, targets):
             target = f"{prefix}{ref}{rest.partition('}')[2]}?{queries.get(operation.name, '')}"
             for version in ("", "/v1.41"):
                 status, text = user.read(operation.method, version + target)

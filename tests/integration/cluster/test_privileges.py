@@ -108,7 +108,7 @@ def test_task_runs_only_while_its_node_allows_its_privileges(swarm: Cluster) -> 
     assert "host-namespaces" in leader.docker("node", "inspect", "--pretty", "host1").stdout
 
     leader.docker("service", "update", "-d", "--label-add=skep.host.privileged=true", "monitor")
-    wait_until(lambda: len(tasks(leader, "monitor")) == 2, "a new task")
+    wait_until(lambda: tasks(leader, "monitor")[-1]["DesiredState"] != "running", "a new task")
     container_id = wait_for_container(leader, "monitor")["ContainerID"]
     assert follower.inspect(container_id)["HostConfig"]["Privileged"]
 
