@@ -106,7 +106,8 @@ class Project:
             check=False,
         )
         assert result.returncode == exit_code, result.stdout + result.stderr
-        return result.stderr
+        # A plan's phases are on the standard error too, but ask for no action.
+        return re.sub(r"(?m)^Phase \d+, .*\n", "", result.stderr)
 
     def _check_single_run(self, name, tag):
         def list_states():
