@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from asyncio.subprocess import DEVNULL, PIPE, Process
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
 from contextlib import suppress
 from subprocess import CompletedProcess
 
@@ -18,8 +18,8 @@ async def run_command(
 
     Errors:  TimeoutError; any other OSError if the command cannot start.
     """
-    process = await asyncio.create_subprocess_exec(
-        *command, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, env=env
+    process = await start_child(
+        asyncio.create_subprocess_exec(*command, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, env=env)
     )
     try:
         async with asyncio.timeout(timeout_s):
@@ -28,6 +28,20 @@ async def run_command(
     finally:
         if process.returncode is None:
             await run_to_completion(kill_child(process))
+
+
+async def start_child(start: Awaitable[Process]) -> Process:
+    """Return the child that `start` creates. A cancellation kills it, and waits for it.
+
+    The child runs before `create_subprocess_exec` returns, and a cancelled call does not wait.
+    """
+    task = asyncio.ensure_future(start)
+    try:
+        return await run_to_completion(task)
+    except asyncio.CancelledError:
+        if not task.cancelled() and task.exception() is None:
+            await run_to_completion(kill_child(task.result()))
+        raise
 
 
 async def kill_child(process: Process) -> None:

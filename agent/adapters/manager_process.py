@@ -19,7 +19,7 @@ from agent.ports.manager_process import (
     ManagerReady,
 )
 from api.auto_unlock import AutoUnlockSettings
-from process.commands import kill_child
+from process.commands import kill_child, start_child
 from process.streams import send
 
 _STOP_GRACE_S = 10.0
@@ -82,14 +82,16 @@ class SubprocessLauncher:
 
     async def _spawn(self, arguments: ManagerArguments) -> _ManagerSubprocess:
         try:
-            process = await asyncio.create_subprocess_exec(
-                *("setpriv", "--pdeathsig", "SIGTERM", "--"),
-                *build_command("manager", _build_flags(arguments)),
-                *self._common_flags,
-                stdin=PIPE,
-                stdout=PIPE,
-                start_new_session=True,
-                limit=_LINE_LIMIT_BYTES,
+            process = await start_child(
+                asyncio.create_subprocess_exec(
+                    *("setpriv", "--pdeathsig", "SIGTERM", "--"),
+                    *build_command("manager", _build_flags(arguments)),
+                    *self._common_flags,
+                    stdin=PIPE,
+                    stdout=PIPE,
+                    start_new_session=True,
+                    limit=_LINE_LIMIT_BYTES,
+                )
             )
         except OSError as error:
             raise ManagerFailed(f"cannot start the manager: {error.strerror}") from error

@@ -21,6 +21,7 @@ import structlog
 from api.errors import Unsupported
 from api.types.signers import SigstoreInstance
 from process.clock import Clock
+from process.commands import start_child
 from signatures.core.errors import VerificationUnavailable
 from signatures.core.sigstore_messages import BundleCheck, SigstoreRequest, SigstoreResponse
 
@@ -126,13 +127,15 @@ class SigstoreRunner:
 async def _start_worker() -> Process:
     # -P keeps the working directory off the child's path; PYTHONPATH gives it this installation.
     paths = [str(Path(__file__).parents[2]), *filter(None, [os.environ.get("PYTHONPATH")])]
-    return await asyncio.create_subprocess_exec(
-        *(sys.executable, "-P", "-m", "signatures.keyless.worker"),
-        env={**os.environ, "PYTHONPATH": os.pathsep.join(paths)},
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        limit=_MAX_RESPONSE_BYTES,
+    return await start_child(
+        asyncio.create_subprocess_exec(
+            *(sys.executable, "-P", "-m", "signatures.keyless.worker"),
+            env={**os.environ, "PYTHONPATH": os.pathsep.join(paths)},
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            limit=_MAX_RESPONSE_BYTES,
+        )
     )
 
 

@@ -11,6 +11,11 @@ import uvloop
 from process.commands import kill_child, run_command
 
 
+def list_children() -> set[str]:
+    """Return the pids of this thread's children, also of those that nobody has waited for."""
+    return set(Path("/proc/thread-self/children").read_text().split())
+
+
 def test_returns_exit_code_and_both_outputs():
     result = uvloop.run(run_command("sh", "-c", "echo out; echo err >&2; exit 3", timeout_s=60))
 
@@ -47,6 +52,20 @@ def test_cancellation_kills_the_command(tmp_path):
         return pid
 
     assert not Path(f"/proc/{uvloop.run(start_and_cancel())}").exists()
+
+
+@pytest.mark.parametrize("loop_rounds", range(1, 6))
+def test_cancellation_during_the_start_leaves_no_child(loop_rounds):
+    async def start_and_cancel() -> set[str]:
+        earlier = list_children()
+        task = asyncio.create_task(run_command("sleep", "600", timeout_s=600))
+        for _ in range(loop_rounds):
+            await asyncio.sleep(0)
+        task.cancel()
+        await asyncio.wait([task])
+        return list_children() - earlier
+
+    assert uvloop.run(start_and_cancel()) == set()
 
 
 def test_killing_a_child_that_has_exited_keeps_its_exit_code():
