@@ -8,7 +8,6 @@ from typing import Final
 from api.types.hazards import Hazard, HazardKind
 from api.types.services import UpdateState
 from api.types.stacks import StackDefaults, TaskForecast
-from manager.claims.core.mounts import list_mounts
 from manager.claims.core.overlap import (
     find_exclusive_source,
     starts_first_by_default,
@@ -16,6 +15,7 @@ from manager.claims.core.overlap import (
 )
 from manager.core.dependencies import find_service, parse_dependencies
 from manager.core.dispatcher.network_members import is_target
+from manager.core.mounts import list_mounts
 from manager.core.objects.service import Service
 from manager.core.orchestrator.blocked_update import explain_lack_of_room
 from manager.core.orchestrator.defaults import UpdateSettings, get_service_policy

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import posixpath
 import re
 from typing import Any, Final
 
 from msgspec import UNSET
 
 from api.go_text import parse_size
+from api.mount_targets import clean_target
 from api.types.containers import (
     BindOptions,
     ClusterOptions,
@@ -126,7 +126,7 @@ def _find_origin(value: Value, source: str) -> str:
 
 def _clean_target(target: str) -> str:
     """Return a path in the container as Compose compares it: `/data/` is `/data`."""
-    return posixpath.normpath("/" + target.lstrip("/")) if target else target
+    return target and clean_target(target)
 
 
 def read_tmpfs(value: Value) -> Section:

@@ -9,7 +9,7 @@ from api.types.claims import VOLUME_LABEL, VolumeUse, get_volume_label, get_volu
 from api.types.services import ServiceSpec, UpdateOrder
 from manager.autoscale.core.policy import PREFIX as AUTOSCALE_PREFIX
 from manager.claims.core.labels import LABEL, list_slot_volumes, parse_stateful_label
-from manager.claims.core.mounts import list_mounts
+from manager.core.mounts import list_mounts
 from manager.core.rollout.policy import Strategy, parse_rollout_policy
 
 _TWO_WRITERS = "would run two tasks on one volume"

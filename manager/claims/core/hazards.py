@@ -22,9 +22,9 @@ from manager.claims.core.mounts import (
     DataMount,
     describe_data,
     list_data_mounts,
-    list_mounts,
 )
 from manager.claims.core.placement import get_hostname
+from manager.core.mounts import list_mounts
 from manager.core.objects.claim import Claim
 from manager.core.objects.service import Service
 from manager.inventory.core.changes import find_inventory

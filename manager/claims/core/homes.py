@@ -14,7 +14,8 @@ from api.types.stacks import NAMESPACE_LABEL, StackDefaults
 from api.unnamed_volumes import name_unnamed_volume
 from manager.access.core.placement import may_use_volume
 from manager.claims.core.labels import is_stateful, is_unbound
-from manager.claims.core.mounts import DataKind, DataMount, list_data_mounts, list_mounts
+from manager.claims.core.mounts import DataKind, DataMount, list_data_mounts
+from manager.core.mounts import list_mounts
 from manager.core.objects.claim import Claim, claim_id
 from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service

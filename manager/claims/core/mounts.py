@@ -8,16 +8,13 @@ from typing import Final
 
 from msgspec import Struct
 
-from api.container_templates import TemplateContext, build_expander
-from api.errors import SkepError
 from api.mount_targets import clean_target
-from api.templates.limits import Budget
 from api.types.claims import VolumeUse, get_volume_use
 from api.types.containers import Mount
 from api.types.node_volumes import VolumeStorage, classify_storage
 from api.types.services import ServiceSpec
-from api.types.tasks import TaskSpec
 from api.unnamed_volumes import name_unnamed_volume
+from manager.core.mounts import SourceExpander, list_mounts
 
 # Each node has its own, and a service that mounts them wants those of the node that it runs on.
 _SYSTEM_TREES: Final = (
@@ -30,7 +27,6 @@ _SYSTEM_PATHS: Final = frozenset({
     "/etc/group", "/etc/hostname", "/etc/hosts", "/etc/localtime", "/etc/machine-id",
     "/etc/os-release", "/etc/passwd", "/etc/resolv.conf", "/etc/timezone", "/usr/bin/docker",
 })  # fmt: skip
-_PROBE_SLOTS: Final = ("1", "2")
 
 
 class DataKind(Enum):
@@ -64,11 +60,6 @@ class DataMount(Struct, frozen=True, kw_only=True):
         return longer.startswith(shorter)
 
 
-def list_mounts(template: TaskSpec) -> list[Mount]:
-    """Return all mounts of a task."""
-    return [] if template.ContainerSpec is None else template.ContainerSpec.Mounts
-
-
 def list_data_mounts(spec: ServiceSpec, slot: int) -> list[DataMount]:
     """Return the data that a slot mounts; for slot 0, only the data of all slots."""
     mounts = (to_data_mount(spec, slot, mount) for mount in list_mounts(spec.TaskTemplate))
@@ -83,7 +74,9 @@ def to_data_mount(spec: ServiceSpec, slot: int, mount: Mount) -> DataMount | Non
     if kind is DataKind.UNNAMED:
         source, is_per_slot = name_unnamed_volume(spec.Name, slot, mount.Target), True
     else:
-        source, is_per_slot = _expand_source(spec, slot, mount.Source or "")
+        # A plan must find the same data, and a new service has no id yet.
+        expander, template = SourceExpander(spec.Name, spec.Labels), mount.Source or ""
+        source, is_per_slot = expander.expand(template, slot), expander.is_per_slot(template)
     if kind is DataKind.FOLDER:
         source = clean_target(source) if posixpath.isabs(source) else ""
     # Labels of tasks separate sources by commas.
@@ -114,27 +107,6 @@ def _classify(mount: Mount) -> DataKind | None:
     if mount.Source:
         return DataKind.VOLUME
     return None if mount.ReadOnly is True else DataKind.UNNAMED
-
-
-def _expand_source(spec: ServiceSpec, slot: int, text: str) -> tuple[str, bool]:
-    """Return a source, and whether it depends on the slot; "" if it changes with task or node."""
-    if "{{" not in text:
-        return text, False
-
-    def expand(task_slot: str, other: str) -> str:
-        context = TemplateContext(
-            service_name=spec.Name, service_labels=spec.Labels, task_slot=task_slot,
-            service_id=other, task_id=other, task_name=other,
-            node_id=other, node_hostname=other, node_os=other, node_architecture=other,
-        )  # fmt: skip
-        return build_expander(context, Budget(is_stored=True))(text)
-
-    try:
-        source = expand(str(slot), "a")
-        is_per_slot = len({expand(probe, "a") for probe in _PROBE_SLOTS}) > 1
-        return source if source == expand(str(slot), "b") else "", is_per_slot
-    except SkepError:  # the node rejects the task, and says why
-        return "", False
 
 
 def _is_system_path(path: str) -> bool:

@@ -10,7 +10,7 @@ from api.types.tasks import Task, TaskState, TaskStatus
 from manager.core.allocator.networks import is_address_visible
 from manager.core.cluster_network import find_network, network_to_api
 from manager.core.objects.task import Task as StoredTask
-from manager.core.orchestrator.updater import get_blocked_reason
+from manager.core.orchestrator.update_reasons import get_blocked_reason
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
 from manager.core.store.query import View
 from manager.secrets.reload.core.progress import get_reload_error

@@ -38,6 +38,11 @@ from manager.core.orchestrator.handover import (
 )
 from manager.core.orchestrator.omitted_slots import SlotKey
 from manager.core.orchestrator.restart import is_finished
+from manager.core.orchestrator.update_reasons import (
+    format_blocked_reason,
+    format_wait_reason,
+    remove_reason,
+)
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
 from manager.drain.core import budget
 from manager.drain.core.lifecycle import is_healthy, is_moving_tasks
@@ -55,8 +60,6 @@ _UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 ROLLBACK_COMPLETED_MESSAGE = "rollback completed"
 """The whole message after a rollback that was requested; after a failure, the cause follows."""
 _ROLLED_BACK_MESSAGE = "update rolled back"
-_BLOCKED_SEPARATOR = "; blocked: "
-_WAITING_SEPARATOR = "; old tasks keep running: "
 _BUDGET_REASON = f"{budget.LABEL} allows no more unavailable tasks"
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
@@ -114,17 +117,17 @@ def update(draft: ServiceDraft) -> None:
     policy = draft.get_update_policy(is_rollback=is_rollback)
     progress = _measure_progress(draft, slots, policy, from_api_time(status.StartedAt or ""))
     dirty_count = len(dirty_keys) + len(draft.omitted.outdated)
-    if _handle_failures(draft, progress, dirty_count, policy, _without_reason(status)):
+    if _handle_failures(draft, progress, dirty_count, policy, remove_reason(status)):
         return
     reason = draft.view.blocked_update
     if dirty_keys and not _replace_batch(draft, slots, dirty_keys, progress, policy):
         reason = _BUDGET_REASON
     if dirty_keys:
         slots = _classify_slots(draft)  # with the batch's new tasks
-    suffix = _BLOCKED_SEPARATOR + reason if reason else _describe_wait(draft, slots)
+    suffix = format_blocked_reason(reason) if reason else _describe_wait(draft, slots)
     status = _report_reason(draft, status, suffix)
     if not dirty_keys and not progress.busy:
-        _complete_update(draft, progress, _without_reason(status))
+        _complete_update(draft, progress, remove_reason(status))
 
 
 def is_updating(service: Service) -> bool:
@@ -137,16 +140,6 @@ def is_update_paused(service: Service) -> bool:
     """Return whether a service's update, rollout or rollback is paused."""
     status = service.update_status
     return status is not None and is_updating(service) and status.State in PAUSED_STATES
-
-
-def get_blocked_reason(status: UpdateStatus | None) -> str:
-    """Return why an update cannot proceed, according to its status; "" if it can."""
-    return "" if status is None else status.Message.partition(_BLOCKED_SEPARATOR)[2]
-
-
-def get_wait_reason(status: UpdateStatus | None) -> str:
-    """Return what a new task of an update waits for, according to its status; "" for nothing."""
-    return "" if status is None else status.Message.partition(_WAITING_SEPARATOR)[2]
 
 
 def has_unfinished_update(service: Service) -> bool:
@@ -164,14 +157,9 @@ def _include_next_slots(draft: ServiceDraft) -> None:
         draft.include(nsmallest(policy.parallelism, outdated) if policy.parallelism else outdated)
 
 
-def _without_reason(status: UpdateStatus) -> UpdateStatus:
-    message = status.Message.partition(_BLOCKED_SEPARATOR)[0].partition(_WAITING_SEPARATOR)[0]
-    return replace(status, Message=message)
-
-
 def _report_reason(draft: ServiceDraft, status: UpdateStatus, suffix: str) -> UpdateStatus:
     """Append a reason to the update's message, or remove an earlier one; return the status."""
-    message = _without_reason(status).Message + suffix
+    message = remove_reason(status).Message + suffix
     if message != status.Message:
         status = replace(status, Message=message)
         draft.add_action(SetUpdateStatus(draft.service.id, status))
@@ -188,10 +176,10 @@ def _describe_wait(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> str:
         if new.replaced_task_id and can_start(draft, old, new):
             stop_count = budget.count_update_stops(draft)
             is_held = stop_count is not None and stop_count <= 0
-            suffixes.append(_BLOCKED_SEPARATOR + _BUDGET_REASON if is_held else "")
+            suffixes.append(format_blocked_reason(_BUDGET_REASON) if is_held else "")
         else:
             reason = explain_wait(draft, new)
-            suffixes.append(reason and f"{_WAITING_SEPARATOR}{new.slot_name}: {reason}")
+            suffixes.append(reason and format_wait_reason(new.slot_name, reason))
     return suffixes[0] if suffixes and all(suffixes) else ""
 
 

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from api.container_templates import TemplateContext, expand_container
-from api.errors import SkepError
-from api.templates.limits import Budget
 from api.types.claims import VolumeUse, get_volume_use
-from api.types.container_spec import ContainerSpec
 from api.types.containers import Mount
 from api.types.node_volumes import VolumeStorage, classify_storage
 from api.types.tasks import TaskSpec
+from manager.core.mounts import SourceExpander, list_mounts
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 
@@ -30,21 +27,21 @@ class VolumeMount(Struct, frozen=True):
 
 def has_named_volumes(template: TaskSpec) -> bool:
     """Return whether a task mounts any named volume."""
-    container = template.ContainerSpec
-    return container is not None and any(map(_is_named_volume, container.Mounts))
+    return any(map(_is_named_volume, list_mounts(template)))
 
 
 def list_service_mounts(service: Service, slot: int) -> list[VolumeMount]:
     """Return the named volumes that a slot's next task will mount."""
     spec = service.spec
-    return _list_mounts(spec.TaskTemplate, service.id, spec.Name, spec.Labels, slot)
+    return _list_volumes(
+        spec.TaskTemplate, SourceExpander(spec.Name, spec.Labels, service.id), slot
+    )
 
 
 def list_task_mounts(task: Task) -> list[VolumeMount]:
     """Return the named volumes that a task mounts."""
-    return _list_mounts(
-        task.spec, task.service_id, task.service_name, task.service_labels, task.api_slot
-    )
+    expander = SourceExpander(task.service_name, task.service_labels, task.service_id)
+    return _list_volumes(task.spec, expander, task.api_slot)
 
 
 def list_data_volumes(task: Task) -> list[str]:
@@ -60,37 +57,13 @@ def has_data_on_node(task: Task) -> bool:
     return any(m.is_writable and m.storage in _STORAGES_ON_NODES and not m.is_cache for m in mounts)
 
 
-def _list_mounts(
-    template: TaskSpec, service_id: str, service_name: str, labels: dict[str, str], slot: int
-) -> list[VolumeMount]:
+def _list_volumes(template: TaskSpec, expander: SourceExpander, slot: int) -> list[VolumeMount]:
     """Return the mounts, except those whose name changes with the task or the node."""
-    container = template.ContainerSpec
-    mounts = [] if container is None else filter(_is_named_volume, container.Mounts)
-    named = ((_expand(m.Source or "", service_id, service_name, labels, slot), m) for m in mounts)
     return [
         VolumeMount(name, mount.Target, not mount.ReadOnly, _get_storage(mount), _is_cache(mount))
-        for name, mount in named
-        if name
+        for mount in filter(_is_named_volume, list_mounts(template))
+        if (name := expander.expand(mount.Source or "", slot))
     ]
-
-
-def _expand(source: str, service_id: str, name: str, labels: dict[str, str], slot: int) -> str:
-    if "{{" not in source:
-        return source
-    container = ContainerSpec(Mounts=[Mount(Type="volume", Source=source)])
-    names = set()
-    for other in ("a", "b"):
-        context = TemplateContext(
-            service_id=service_id, service_name=name, service_labels=labels, task_slot=str(slot),
-            task_id=other, task_name=other,
-            node_id=other, node_hostname=other, node_os=other, node_architecture=other,
-        )  # fmt: skip
-        try:
-            expanded = expand_container(container, context, Budget(is_stored=True))
-        except SkepError:  # the node refuses such a task, and says why
-            return ""
-        names.add(expanded.Mounts[0].Source or "")
-    return names.pop() if len(names) == 1 else ""
 
 
 def _is_named_volume(mount: Mount) -> bool:

@@ -11,11 +11,10 @@ from api.types.stacks import DeployState
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision
+from manager.core.orchestrator.update_reasons import get_blocked_reason, get_wait_reason
 from manager.core.orchestrator.updater import (
     PAUSED_STATES,
     ROLLBACK_COMPLETED_MESSAGE,
-    get_blocked_reason,
-    get_wait_reason,
 )
 from manager.core.rollout.changes import describe, is_latest_update
 from manager.core.rollout.reasons import is_halted, is_paused_manually

@@ -6,13 +6,13 @@ from msgspec import Struct, field
 
 from api.errors import Conflict, InvalidArgument
 from api.types.claims import CLAIMED_VOLUMES_LABEL
-from api.types.containers import Mount
 from api.types.node_volumes import VolumeStorage
 from api.types.nodes import NodeAvailability
 from api.types.tasks import TaskState
 from manager.claims.core.homes import get_service_user
 from manager.claims.core.labels import is_stateful
 from manager.claims.core.placement import NO_NODE, Home, explain_split, find_home
+from manager.core.mounts import SourceExpander, list_mounts
 from manager.core.objects.node import Node
 from manager.core.objects.owners import get_owner
 from manager.core.objects.service import Service
@@ -135,8 +135,9 @@ def _choose_slot(tx: Transaction, service: Service, text: str, tasks: list[Task]
                 f"service {name} has no slot {text[:20]}: see `docker service ps {name}`"
             )
         return int(text[:10])
+    expander = SourceExpander(name, service.spec.Labels, service.id)
     has_slot_data = is_stateful(service.spec) or any(
-        ".Task.Slot" in (mount.Source or "") for mount in _list_mounts(service)
+        expander.is_per_slot(mount.Source or "") for mount in list_mounts(service.spec.TaskTemplate)
     )
     if has_slot_data and len(slots) > 1:
         raise InvalidArgument(
@@ -155,11 +156,6 @@ def _find_node(tx: Transaction, service: Service, ref: str) -> Node:
     return node
 
 
-def _list_mounts(service: Service) -> list[Mount]:
-    container = service.spec.TaskTemplate.ContainerSpec
-    return [] if container is None else container.Mounts
-
-
 def _list_node_volumes(service: Service, slot: int) -> list[VolumeMount]:
     """Return the volumes that may differ between nodes, the writable ones first."""
     mounts = list_service_mounts(service, slot)
@@ -169,7 +165,8 @@ def _list_node_volumes(service: Service, slot: int) -> list[VolumeMount]:
 
 def _has_host_data(service: Service) -> bool:
     """Return whether a service writes to a path of its host."""
-    return any(m.Type in ("bind", "") and not m.ReadOnly for m in _list_mounts(service))
+    mounts = list_mounts(service.spec.TaskTemplate)
+    return any(mount.Type in ("bind", "") and not mount.ReadOnly for mount in mounts)
 
 
 def _has_started(task: Task) -> bool:

@@ -17,7 +17,8 @@ from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS, update_policy
-from manager.core.orchestrator.updater import get_blocked_reason, is_update_paused, is_updating
+from manager.core.orchestrator.update_reasons import get_blocked_reason
+from manager.core.orchestrator.updater import is_update_paused, is_updating
 from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout, describe, stable_service
 from manager.core.rollout.reasons import is_halted

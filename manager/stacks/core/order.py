@@ -16,6 +16,7 @@ from api.types.services import ServiceSpec, UpdateConfig, UpdateOrder
 from api.types.stacks import NAMESPACE_LABEL
 from manager.claims.core.labels import is_stateful
 from manager.core.dependencies import find_service, parse_dependencies
+from manager.core.mounts import list_mounts
 from manager.core.objects.service import Service
 from manager.core.orchestrator.defaults import update_policy
 from manager.core.orchestrator.immediate import is_rushed
@@ -29,7 +30,7 @@ from manager.stacks.core.history import has_new_defaults
 from manager.stacks.core.members import list_services
 
 _CLOCK_FILES: Final = ("/etc/localtime", "/etc/timezone")
-"""Compose files often mount them without `ro`."""
+"""Compose files often mount them without `ro`. Other system paths, such as devices, do conflict."""
 
 
 def overlaps_by_default(view: View | Transaction, service: Service) -> bool:
@@ -83,9 +84,9 @@ def explain_conflict(view: View | Transaction, service: Service) -> str:
         return f"it mounts the cluster volume {mounts[0].Source}"
     if drain_order.get_order(spec) is UpdateOrder.STOP_FIRST:
         return f"its label {drain_order.LABEL} is stop-first"
-    container = spec.TaskTemplate.ContainerSpec
-    shared = find_shared_sources(view, service) if container and container.Mounts else set()
-    for mount in container.Mounts if container else ():
+    mounts = list_mounts(spec.TaskTemplate)
+    shared = find_shared_sources(view, service) if mounts else set()
+    for mount in mounts:
         if get_volume_use(mount) is VolumeUse.SHARED or mount.Source in _CLOCK_FILES:
             continue
         is_volume = mount.Type.lower() == "volume"
@@ -120,8 +121,7 @@ def find_shared_sources(view: View | Transaction, service: Service) -> set[str]:
         and other.job is None
         and get_repository(other.spec) == get_repository(spec)
         and all(target.id != service.id for target in _list_dependencies(view, other.spec))
-        and (container := other.spec.TaskTemplate.ContainerSpec) is not None
-        for mount in container.Mounts
+        for mount in list_mounts(other.spec.TaskTemplate)
         if mount.Source and "{{" not in mount.Source and drain_order.may_share_data(mount)
     }
 

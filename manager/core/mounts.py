@@ -1,0 +1,55 @@
+"""A task's mounts, and the sources that their templates stand for before the task exists."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct
+
+from api.container_templates import TemplateContext, build_expander
+from api.errors import SkepError
+from api.templates.limits import Budget
+from api.types.containers import Mount
+from api.types.tasks import TaskSpec
+
+_PROBE_SLOTS: Final = (1, 2)
+_PROBE_VALUES: Final = ("a", "b")
+"""A source that differs between these depends on a placeholder whose value is unknown."""
+
+
+class SourceExpander(Struct, frozen=True):
+    """Fills in the placeholders of a service's sources. `service_id` is "" if it is unknown."""
+
+    service_name: str
+    service_labels: dict[str, str]
+    service_id: str = ""
+
+    def expand(self, source: str, slot: int) -> str:
+        """Return a slot's source; "" if it is invalid, or changes with the task or the node."""
+        if "{{" not in source:
+            return source
+        sources = {self._expand(source, slot, unknown) for unknown in _PROBE_VALUES}
+        return sources.pop() if len(sources) == 1 else ""
+
+    def is_per_slot(self, source: str) -> bool:
+        """Return whether each replica has its own source."""
+        if "{{" not in source:
+            return False
+        return len({self._expand(source, slot, _PROBE_VALUES[0]) for slot in _PROBE_SLOTS}) > 1
+
+    def _expand(self, source: str, slot: int, unknown: str) -> str:
+        context = TemplateContext(
+            service_id=self.service_id or unknown, service_name=self.service_name,
+            service_labels=self.service_labels,
+            task_slot=str(slot), task_id=unknown, task_name=unknown,
+            node_id=unknown, node_hostname=unknown, node_os=unknown, node_architecture=unknown,
+        )  # fmt: skip
+        try:
+            return build_expander(context, Budget(is_stored=True))(source)
+        except SkepError:  # the node rejects the task, and says why
+            return ""
+
+
+def list_mounts(template: TaskSpec) -> list[Mount]:
+    """Return all mounts of a task."""
+    return [] if template.ContainerSpec is None else template.ContainerSpec.Mounts
