@@ -33,7 +33,11 @@ def try_project(project):
 
 @pytest.fixture(scope="module")
 def trials(request):
-    """Try the selected projects on one cluster, several at a time; yield a future for each."""
+    """Try the selected projects on one cluster, several at a time; return a future for each.
+
+    All end before the first test does: between tests, pytest changes the environment, which the
+    threads read.
+    """
     items = [item for item in request.session.items if item.path == request.path]
     with (
         tempfile.TemporaryDirectory(prefix="laptop-") as laptop,
@@ -44,11 +48,10 @@ def trials(request):
         for tag in TAGS:
             push_stand_ins(registry.local, tag)
         names = [item.callspec.params["name"] for item in items]
-        yield {
+        return {
             name: pool.submit(try_project, Project(name, Path(laptop), machines, registry))
             for name in names
         }
-        pool.shutdown(cancel_futures=True)
 
 
 @pytest.mark.parametrize("name", sorted(path.stem for path in FOLDER.glob("*.yaml")))
