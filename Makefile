@@ -4,8 +4,8 @@
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
-# Three on two cores: tests wait for other processes a third of their time.
-WORKERS ?= 3
+# Four on two cores: the tests of clusters mostly wait for other processes.
+WORKERS ?= 4
 SPREAD = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 WITH_DOCKER = docker=$$(packaging/docker_cli.sh 26) && export PATH="$$(dirname "$$docker"):$$PATH";
 RUN_TESTS = $(WITH_DOCKER) timeout --foreground -s INT -k 60 5100 $(BIN)/pytest $(SPREAD) $(PYTEST_FLAGS) \
