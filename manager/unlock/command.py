@@ -12,7 +12,6 @@ from contextlib import suppress
 from api.auto_unlock import UnlockCommands
 from api.errors import Unavailable
 from pki.tokens import redact_unlock_keys
-from process.commands import start_child
 from process.printable import sanitize_line
 from process.streams import send
 
@@ -39,10 +38,8 @@ async def _run(command: Sequence[str], stdin: bytes) -> bytes:
     """Run a command; a cancellation kills it with its children. Errors: Unavailable."""
     program = command[0]
     try:
-        process = await start_child(
-            asyncio.create_subprocess_exec(
-                *command, stdin=PIPE, stdout=PIPE, stderr=PIPE, start_new_session=True
-            )
+        process = await asyncio.create_subprocess_exec(
+            *command, stdin=PIPE, stdout=PIPE, stderr=PIPE, start_new_session=True
         )
     except OSError as error:
         raise Unavailable(f"cannot run {program}: {error.strerror}") from error
