@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from asyncio.subprocess import DEVNULL, PIPE, Process
-from collections.abc import Awaitable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from subprocess import CompletedProcess
+from typing import Any
 
 from process.tasks import run_to_completion
 
@@ -18,9 +19,7 @@ async def run_command(
 
     Errors:  TimeoutError; any other OSError if the command cannot start.
     """
-    process = await start_child(
-        asyncio.create_subprocess_exec(*command, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, env=env)
-    )
+    process = await start_child(*command, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, env=env)
     try:
         async with asyncio.timeout(timeout_s):
             output, error_output = await process.communicate()
@@ -30,12 +29,12 @@ async def run_command(
             await run_to_completion(kill_child(process))
 
 
-async def start_child(start: Awaitable[Process]) -> Process:
-    """Return the child that `start` creates. A cancellation kills it, and waits for it.
+async def start_child(*command: str, **options: Any) -> Process:
+    """Start a child, as `create_subprocess_exec` does. A cancellation kills it, and waits for it.
 
-    The child runs before `create_subprocess_exec` returns, and a cancelled call does not wait.
+    The child runs before that function returns, which does not wait for it if it is cancelled.
     """
-    task = asyncio.ensure_future(start)
+    task = asyncio.create_task(asyncio.create_subprocess_exec(*command, **options))
     try:
         return await run_to_completion(task)
     except asyncio.CancelledError:

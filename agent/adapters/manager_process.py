@@ -83,15 +83,13 @@ class SubprocessLauncher:
     async def _spawn(self, arguments: ManagerArguments) -> _ManagerSubprocess:
         try:
             process = await start_child(
-                asyncio.create_subprocess_exec(
-                    *("setpriv", "--pdeathsig", "SIGTERM", "--"),
-                    *build_command("manager", _build_flags(arguments)),
-                    *self._common_flags,
-                    stdin=PIPE,
-                    stdout=PIPE,
-                    start_new_session=True,
-                    limit=_LINE_LIMIT_BYTES,
-                )
+                *("setpriv", "--pdeathsig", "SIGTERM", "--"),
+                *build_command("manager", _build_flags(arguments)),
+                *self._common_flags,
+                stdin=PIPE,
+                stdout=PIPE,
+                start_new_session=True,
+                limit=_LINE_LIMIT_BYTES,
             )
         except OSError as error:
             raise ManagerFailed(f"cannot start the manager: {error.strerror}") from error

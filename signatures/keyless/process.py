@@ -128,14 +128,12 @@ async def _start_worker() -> Process:
     # -P keeps the working directory off the child's path; PYTHONPATH gives it this installation.
     paths = [str(Path(__file__).parents[2]), *filter(None, [os.environ.get("PYTHONPATH")])]
     return await start_child(
-        asyncio.create_subprocess_exec(
-            *(sys.executable, "-P", "-m", "signatures.keyless.worker"),
-            env={**os.environ, "PYTHONPATH": os.pathsep.join(paths)},
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            limit=_MAX_RESPONSE_BYTES,
-        )
+        *(sys.executable, "-P", "-m", "signatures.keyless.worker"),
+        env={**os.environ, "PYTHONPATH": os.pathsep.join(paths)},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        limit=_MAX_RESPONSE_BYTES,
     )
 
 
