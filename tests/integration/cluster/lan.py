@@ -10,11 +10,12 @@ import os
 import re
 import signal
 import subprocess
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from tests.integration.cluster.shaping import LinkShape, shaped_link
 from tests.integration.node.node import wait_until
 
 _PREFIX = "10.231.0."
@@ -135,6 +136,14 @@ class Lan:
     def plug(self, number: int) -> None:
         """Bring the host's switch port up again."""
         self._in_switch("ip", "link", "set", f"port{number}", "up")
+
+    @contextmanager
+    def shaped(self, *senders: int, shape: LinkShape) -> Iterator[None]:
+        """Limit, delay and lose the packets that these hosts send, while the block runs."""
+        with ExitStack() as stack:
+            for number in senders:
+                stack.enter_context(shaped_link(self.namespace(number), "eth0", shape))
+            yield
 
     @property
     def _switch(self) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 from tests.integration.cluster.leftovers import find_leftovers
+from tests.integration.cluster.shaping import LinkShape
 from tests.integration.node.images import busybox_archive
 from tests.integration.node.node import wait_until
 
@@ -46,6 +48,21 @@ def test_unplugged_host_is_unreachable() -> None:
 
         first.network.plug(1)
         wait_until(lambda: can_ping(first, second), "connectivity")
+
+
+def test_shaped_link_delays_limits_and_loses_packets() -> None:
+    """A ping of 1,250 bytes takes 0.1 s at this rate. Afterwards the link is as before."""
+    with hosts_on_a_lan(2) as (first, second):
+        lan = first.network
+        with lan.shaped(0, 1, shape=LinkShape(rate_bps=100_000, delay_s=0.05)):
+            output = first.run("busybox", "ping", "-c1", "-s1250", second.address)
+        assert float(re.findall(r"time=([\d.]+) ms", output)[0]) >= 300
+
+        with lan.shaped(0, shape=LinkShape(loss=1)):
+            assert not can_ping(first, second)
+
+        wait_until(lambda: can_ping(first, second), "connectivity")
+        assert "to-eth0" not in first.run("ip", "link")
 
 
 def test_hosts_have_separate_containers_and_hostnames() -> None:
