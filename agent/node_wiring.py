@@ -32,6 +32,7 @@ from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsTaskFiles
 from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
+from agent.health.monitor import HealthMonitor
 from agent.overlay.sync import OverlaySync
 from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerLauncher
@@ -92,6 +93,7 @@ def new_node(
         clock,
         random,
     )
+    health = HealthMonitor(clock, random)
     nodes: list[SwarmNode] = []  # filled below: the node and its overlays refer to each other
     overlays = OverlaySync(
         EngineOverlay(engine.overlay, list_interfaces),
@@ -154,6 +156,7 @@ def new_node(
             serve_tunnel=partial(serve_tunnel, TunnelServer(app)),
             overlays=overlays,
             usage=UsageSampler(counters.read, clock),
+            health=health,
             access=AccessSync(access),
             report_volumes=reporter.run,
             set_trust_policy=engine.containers.trust.set_swarm_policy,

@@ -280,6 +280,7 @@ def _wire(
         autolock=autolock,
         id_tokens=LazyIdTokenVerifier(clock),
         open_image_verifier=image_verifier.open,
+        health=leader.create_getter(lambda term: term.sessions.health),
         rollout_monitor=leader.create_getter(lambda term: term.monitor),
         stats=leader.create_getter(lambda term: term.stats),
         access_feed=leader.create_getter(lambda term: term.access_feed),

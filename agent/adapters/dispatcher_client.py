@@ -41,6 +41,7 @@ from api.swarm_errors import NoLeader
 from api.types.cluster_volumes import AssignedVolume, VolumeReport
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
+from api.types.node_health import HealthReport
 from api.types.node_volumes import InventoryReply, InventoryReport
 from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
@@ -212,6 +213,14 @@ class _GrpcDispatcher:
         request = report_to_wire(session_id, report)
         with _translate_unary_errors():
             await self._overlay.Report(request, timeout=_UPDATE_TIMEOUT_S)
+
+    async def report_health(self, session_id: str, report: HealthReport) -> None:
+        """Send this node's present faults."""
+        request = wire.ReportHealthRequest(
+            session_id=session_id, report=msgspec.msgpack.encode(report)
+        )
+        with _translate_unary_errors():
+            await self._stub.ReportHealth(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def wait_overlays_settled(
         self, session_id: str, timeout_s: float, task_id: str = ""

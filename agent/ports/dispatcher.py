@@ -15,6 +15,7 @@ from api.types.cluster_volumes import AssignedVolume, VolumeReport
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
 from api.types.logs import LogOptions, LogPosition
+from api.types.node_health import HealthReport
 from api.types.node_volumes import InventoryReply, InventoryReport
 from api.types.nodes import NodeAvailability, NodeDescription, NodeRole
 from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
@@ -175,6 +176,10 @@ class DispatcherClient(Protocol):
 
     async def report_gateway(self, session_id: str, report: GatewayReport) -> None:
         """Send the report of this node's gateway. Errors: Unsupported from an older manager."""
+        ...
+
+    async def report_health(self, session_id: str, report: HealthReport) -> None:
+        """Send this node's present faults. Errors: SkepError, also from an older manager."""
         ...
 
     async def wait_overlays_settled(

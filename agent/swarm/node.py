@@ -20,6 +20,7 @@ from agent.core.addresses import split_host_port
 from agent.core.node_state import KnownManager, SavedNodeState
 from agent.core.peers import ManagerPeers
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
+from agent.health.monitor import HealthMonitor
 from agent.overlay.sync import OverlaySync
 from agent.ports.certificates import Certificates
 from agent.ports.dispatcher import (
@@ -77,6 +78,7 @@ class NodeEnv:
     serve_tunnel: Callable[[str, Credentials], Awaitable[None]]
     overlays: OverlaySync
     usage: UsageSampler
+    health: HealthMonitor
     access: AccessSync
     report_volumes: Callable[[DispatcherClient], Coroutine[Any, Any, None]]
     set_trust_policy: Callable[[bytes], Awaitable[None]]
@@ -154,6 +156,11 @@ class SwarmNode:
     def overlays(self) -> OverlaySync:
         """The node's overlay networks."""
         return self._env.overlays
+
+    @property
+    def health(self) -> HealthMonitor:
+        """The node's present faults."""
+        return self._env.health
 
     @property
     def node_id(self) -> str:
@@ -363,6 +370,7 @@ class SwarmNode:
             self._env.worker.log_publisher.run(dispatcher, session_id, subscriptions),
             *self._env.overlays.session_loops(dispatcher, session_id),
             self._env.usage.run(),
+            self._env.health.run(dispatcher, session_id),
             self._env.report_volumes(dispatcher),
             self._env.access.run(dispatcher, session_id),
         ]
@@ -404,6 +412,7 @@ class SwarmNode:
         await self._env.access.set_enabled(is_enabled=message.has_access_policy)
         await self._env.set_trust_policy(message.trust_policy)
         await self._env.follow_compatibility_level(message.compatibility_level)
+        self._env.health.spread_s = message.reconnect_window_s
         self._has_session = True
         self._membership_error = ""
         certificates = self._env.certificates

@@ -6,9 +6,22 @@ cost for the leader grows with the faults, not with the cluster.
 
 from __future__ import annotations
 
+import re
 from enum import StrEnum
+from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
+
+from process.printable import sanitize_line
+
+MAX_REPORT_BYTES: Final = 256 * 1024
+MAX_BROKEN_PATHS: Final = 64
+_MAX_NETWORKS: Final = 32
+_MAX_PROBLEMS: Final = 16
+_MAX_ID_LENGTH: Final = 64
+_MAX_MESSAGE_LENGTH: Final = 450
+_REASON: Final = re.compile(r"[a-z][a-z0-9-]{0,39}")
 
 
 class PathFault(StrEnum):
@@ -50,7 +63,45 @@ class NodeProblem(Struct, frozen=True, kw_only=True):
 
 
 class HealthReport(Struct, frozen=True, kw_only=True):
-    """All of a node's present faults."""
+    """All of a node's present faults. `has_more_paths`: too many are broken to list them all."""
 
     broken_paths: tuple[BrokenPath, ...] = ()
     problems: tuple[NodeProblem, ...] = ()
+    has_more_paths: bool = False
+
+
+def limit_report(report: HealthReport) -> HealthReport:
+    """Return a report of limited size, in a fixed order, whose text is safe for a terminal."""
+    paths = sorted(report.broken_paths, key=lambda path: (path.node_id, path.is_encrypted))
+    problems = sorted(set(report.problems), key=lambda p: (not p.is_error, p.reason, p.message))
+    if len(problems) > _MAX_PROBLEMS:
+        message = f"it has {len(problems)} problems, too many to list"
+        notice = NodeProblem(reason="incomplete", message=message, is_error=False)
+        problems = [*problems[: _MAX_PROBLEMS - 1], notice]
+    return replace(
+        report,
+        broken_paths=tuple(map(_limit_path, paths[:MAX_BROKEN_PATHS])),
+        problems=tuple(map(_limit_problem, problems)),
+        has_more_paths=report.has_more_paths or len(paths) > MAX_BROKEN_PATHS,
+    )
+
+
+def _limit_path(path: BrokenPath) -> BrokenPath:
+    return replace(
+        path,
+        node_id=_limit_id(path.node_id),
+        address=_limit_id(path.address),
+        network_ids=tuple(map(_limit_id, sorted(path.network_ids)[:_MAX_NETWORKS])),
+    )
+
+
+def _limit_id(text: str) -> str:
+    return text if len(text) <= _MAX_ID_LENGTH and text.isprintable() else "?"
+
+
+def _limit_problem(problem: NodeProblem) -> NodeProblem:
+    return replace(
+        problem,
+        reason=problem.reason if _REASON.fullmatch(problem.reason) else "node-problem",
+        message=sanitize_line(problem.message, _MAX_MESSAGE_LENGTH),
+    )

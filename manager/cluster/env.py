@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from api.access.unrestricted import Unrestricted
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.gateway.core.monitor import RolloutMonitor
+from manager.health.core.reports import HealthReports
 from manager.ports.autolock import Autolock
 from manager.ports.confirmations import NodeConfirmations
 from manager.ports.id_token_verifier import IdTokenVerifier
@@ -44,6 +45,7 @@ class ClusterEnv:
     open_image_verifier: Callable[[], Awaitable[ImageVerifier]]
     rollout_monitor: Callable[[], RolloutMonitor | None] = lambda: None
     access_feed: Callable[[], NodeConfirmations | None] = lambda: None
+    health: Callable[[], HealthReports | None] = lambda: None
     stats: Callable[[], StatsStore | None] = lambda: None
     vault: Callable[[], FieldSource | None] = lambda: None
     renew_one_off: Callable[[], Callable[[str], None] | None] = lambda: None

@@ -37,6 +37,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import ACCESS_SETTINGS, CLUSTERS, NODES
 from manager.core.store.watch import WatchFilter
 from manager.core.swarm_spec import DEFAULT_HEARTBEAT_NS
+from manager.health.core.reports import HealthReports
 from manager.loops.failure_detector import DISCONNECT_GRACE_S, FailureDetector, change_nodes
 from manager.overload.core.cluster_size import get_min_heartbeat_period_s, get_reconnect_window_s
 from manager.overload.core.retry_hints import MAX_RETRY_AFTER_S
@@ -93,6 +94,7 @@ class AgentSessions:
         self._node_id = node_id
         self._store = store
         self._clock = clock
+        self.health = HealthReports()
         self._detector = FailureDetector(
             store, clock, self.load.meter, unreachable_managers, is_host_up, self._end_streams
         )
@@ -338,6 +340,7 @@ class AgentSessions:
 
     def _end_streams(self, node_id: str) -> None:
         self._feeds.pop(node_id, None)
+        self.health.drop(node_id)
         for callback in self._on_end.pop(node_id, ()):
             callback(NoSession())
 

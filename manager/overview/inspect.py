@@ -30,7 +30,7 @@ async def inspect_cluster(
 ) -> Overview:
     """Return the cluster's problems and changes. `is_stale`: no leader has confirmed the state."""
     status = await get_cluster_status(manager)
-    monitor = env.rollout_monitor()
+    monitor, health = env.rollout_monitor(), env.health()
     policy = get_access_policy(env.store.view())
     providers = [] if policy is None else policy.Providers
     observed = Observations(
@@ -41,6 +41,7 @@ async def inspect_cluster(
         },
         autoscalers=list_autoscalers(env),
         gateway_reports=None if monitor is None else dict(monitor.reports.latest),
+        health_reports={} if health is None else dict(health.latest),
         audit_problems=audit_problems if env.rights is UNRESTRICTED else (),
         registry_mirrors=await list_mirrors(env),
         provider_failures={p.Name: env.id_tokens.get_failure(p) for p in providers},

@@ -10,6 +10,7 @@ import msgspec
 
 from api.errors import InvalidArgument, Unsupported
 from api.swarm_errors import NoLeader
+from api.types.node_health import MAX_REPORT_BYTES, HealthReport
 from api.types.nodes import NodeAvailability as Availability
 from api.types.nodes import NodeDescription
 from api.types.nodes import NodeRole as Role
@@ -35,6 +36,8 @@ from protos.skep.v1.dispatcher_pb2 import (
     NodeRole,
     PauseRequest,
     PauseResponse,
+    ReportHealthRequest,
+    ReportHealthResponse,
     SessionMessage,
     SessionRequest,
     UpdateTaskStatusRequest,
@@ -142,6 +145,15 @@ class DispatcherService:
             await self._require_dispatch().report(caller().node_id, request.session_id, reports)
         return UpdateTaskStatusResponse()
 
+    def ReportHealth(
+        self, request: ReportHealthRequest, context: ServerCall
+    ) -> ReportHealthResponse:
+        """Record the faults of the caller's node. Errors: NoSession, NotLeader, InvalidArgument."""
+        sessions, node_id = self._require_sessions(), caller().node_id
+        sessions.attach(node_id, request.session_id)
+        sessions.health.put(node_id, _decode_health(request.report))
+        return ReportHealthResponse()
+
     def _require_sessions(self) -> AgentSessions:
         sessions = self._get_sessions()
         if sessions is None:
@@ -181,6 +193,15 @@ def _session_to_wire(info: SessionInfo) -> Iterator[SessionMessage]:
 
 def _manager_to_wire(peer: WeightedPeer) -> Manager:
     return Manager(node_id=peer.node_id, address=peer.address, weight=peer.weight)
+
+
+def _decode_health(report: bytes) -> HealthReport:
+    if len(report) > MAX_REPORT_BYTES:
+        raise InvalidArgument(f"a health report may have at most {MAX_REPORT_BYTES} bytes")
+    try:
+        return msgspec.msgpack.decode(report, type=HealthReport)
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+        raise InvalidArgument(f"invalid health report: {error}") from error
 
 
 def _decode_description(value: ApiValue, kind: type[T]) -> T:

@@ -25,6 +25,7 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Dispatcher/Leave": _NODES,
     "/skep.v1.Dispatcher/Assignments": _NODES,
     "/skep.v1.Dispatcher/UpdateTaskStatus": _NODES,
+    "/skep.v1.Dispatcher/ReportHealth": _NODES,
     "/skep.v1.Volumes/Watch": _NODES,
     "/skep.v1.Volumes/Report": _NODES,
     "/skep.v1.Volumes/ReportInventory": _NODES,

@@ -20,6 +20,7 @@ from agent.ports.dispatcher import (
 from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
+from api.types.node_health import HealthReport
 from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from api.types.tasks import TaskStatus
@@ -74,6 +75,8 @@ class FakeManager:
     settle_responses: list[PropagationStatus | SkepError] = field(default_factory=list)
     confirmed: list[int] = field(default_factory=list)
     draining: list[set[str]] = field(default_factory=list)
+    health_reports: list[HealthReport] = field(default_factory=list)
+    health_errors: list[SkepError] = field(default_factory=list)
     gateway_reports: list[GatewayReport] = field(default_factory=list)
     report_errors: list[SkepError] = field(default_factory=list)
     attachments: list[AttachmentAddresses] = field(default_factory=list)
@@ -149,6 +152,11 @@ class FakeManager:
         del session_id
         self.confirmed.append(sequence)
         self.draining.append(set(draining))
+
+    async def report_health(self, session_id: str, report: HealthReport) -> None:
+        if self.health_errors:
+            raise self.health_errors.pop(0)
+        self.health_reports.append(report)
 
     async def report_gateway(self, session_id: str, report: GatewayReport) -> None:
         """Record the report, or raise the next prepared error."""

@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from api.types.autoscale import AutoscalerStatus
 from api.types.gateway import GatewayReport
+from api.types.node_health import HealthReport
 from api.types.overview import Finding, Overview
 from api.types.overview import FindingLevel as Level
 from manager.access.core.findings import check_access, check_audit_log
@@ -18,6 +19,7 @@ from manager.access.oidc.core.findings import check_providers
 from manager.core.store.query import View
 from manager.core.task_summaries import TaskSummaries
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
+from manager.health.core.problems import check_node_problems
 from manager.identity.core.status import check_signing_keys
 from manager.inventory.core.findings import check_left_data, list_cluster_risks
 from manager.overload.core.findings import check_evictions, check_overload
@@ -52,6 +54,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     overload_lags_s: Mapping[str, float] = {}
     autoscalers: Sequence[AutoscalerStatus] = ()
     gateway_reports: Mapping[str, GatewayReport] | None = None
+    health_reports: Mapping[str, HealthReport] = {}
     registry_mirrors: Sequence[str] = ()
     provider_failures: Mapping[str, str] = {}
     audit_problems: Sequence[str] = ()
@@ -93,6 +96,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
 
         yield from violations.check_scopes(view, policy)
     yield from check_nodes(view)
+    yield from check_node_problems(view, observed.health_reports)
     yield from check_addresses(view)
     yield from check_stacks(view, now_ns)
     yield from check_trust(view, observed.registry_mirrors, now_ns)

@@ -42,6 +42,18 @@ ASSIGNMENT_KIND_CONFIG: AssignmentKind
 ASSIGNMENT_KIND_NETWORK: AssignmentKind
 ASSIGNMENT_KIND_VOLUME: AssignmentKind
 
+class ReportHealthRequest(_message.Message):
+    __slots__ = ("session_id", "report")
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    REPORT_FIELD_NUMBER: _ClassVar[int]
+    session_id: str
+    report: bytes
+    def __init__(self, session_id: _Optional[str] = ..., report: _Optional[bytes] = ...) -> None: ...
+
+class ReportHealthResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class VolumesWatchRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
@@ -125,14 +137,16 @@ class HeartbeatRequest(_message.Message):
     def __init__(self, session_id: _Optional[str] = ..., connections: _Optional[_Union[ConnectionCounts, _Mapping]] = ..., usage: _Optional[_Union[UsageReport, _Mapping]] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
-    __slots__ = ("period_ms", "counted_services", "usage_period_ms")
+    __slots__ = ("period_ms", "counted_services", "usage_period_ms", "time_ms")
     PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
     COUNTED_SERVICES_FIELD_NUMBER: _ClassVar[int]
     USAGE_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
+    TIME_MS_FIELD_NUMBER: _ClassVar[int]
     period_ms: int
     counted_services: _containers.RepeatedScalarFieldContainer[str]
     usage_period_ms: int
-    def __init__(self, period_ms: _Optional[int] = ..., counted_services: _Optional[_Iterable[str]] = ..., usage_period_ms: _Optional[int] = ...) -> None: ...
+    time_ms: int
+    def __init__(self, period_ms: _Optional[int] = ..., counted_services: _Optional[_Iterable[str]] = ..., usage_period_ms: _Optional[int] = ..., time_ms: _Optional[int] = ...) -> None: ...
 
 class ConnectionCounts(_message.Message):
     __slots__ = ("counts",)

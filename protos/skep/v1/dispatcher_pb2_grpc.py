@@ -65,6 +65,11 @@ class DispatcherStub:
                 request_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.UpdateTaskStatusRequest.SerializeToString,
                 response_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.UpdateTaskStatusResponse.FromString,
                 _registered_method=True)
+        self.ReportHealth = channel.unary_unary(
+                '/skep.v1.Dispatcher/ReportHealth',
+                request_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ReportHealthRequest.SerializeToString,
+                response_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ReportHealthResponse.FromString,
+                _registered_method=True)
 
 
 class DispatcherServicer:
@@ -126,6 +131,14 @@ class DispatcherServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReportHealth(self, request, context):
+        """Replace the node's list of its present faults. The leader forgets it when the session ends.
+        Errors: as Heartbeat; managers up to release 0.3.0 refuse the call.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_DispatcherServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -158,6 +171,11 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.UpdateTaskStatus,
                     request_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.UpdateTaskStatusRequest.FromString,
                     response_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.UpdateTaskStatusResponse.SerializeToString,
+            ),
+            'ReportHealth': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReportHealth,
+                    request_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ReportHealthRequest.FromString,
+                    response_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.ReportHealthResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -323,6 +341,33 @@ class Dispatcher:
             '/skep.v1.Dispatcher/UpdateTaskStatus',
             protos_dot_skep_dot_v1_dot_dispatcher__pb2.UpdateTaskStatusRequest.SerializeToString,
             protos_dot_skep_dot_v1_dot_dispatcher__pb2.UpdateTaskStatusResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReportHealth(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/skep.v1.Dispatcher/ReportHealth',
+            protos_dot_skep_dot_v1_dot_dispatcher__pb2.ReportHealthRequest.SerializeToString,
+            protos_dot_skep_dot_v1_dot_dispatcher__pb2.ReportHealthResponse.FromString,
             options,
             channel_credentials,
             insecure,

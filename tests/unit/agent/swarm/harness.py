@@ -11,6 +11,7 @@ from agent.access.sync import AccessSync
 from agent.core.addresses import HostInterfaces, Interface
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import SwarmStatus
+from agent.health.monitor import HealthMonitor
 from agent.ports.manager_process import ManagerReady
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.node import NodeEnv, SwarmNode
@@ -92,6 +93,7 @@ class SwarmHarness:
                 worker=idle_worker(FakeClock()),
                 overlays=idle_overlays(FakeClock()),
                 usage=idle_sampler(FakeClock()),
+                health=HealthMonitor(FakeClock(), lambda: 0.0),
                 access=AccessSync(AccessReplica()),
                 report_volumes=lambda _: asyncio.Event().wait(),
                 set_trust_policy=lambda _: asyncio.sleep(0),

@@ -13,6 +13,7 @@ from agent.access.sync import AccessSync
 from agent.core.addresses import NodeAddresses
 from agent.core.node_state import PendingJoin, SavedNodeState, initial_state
 from agent.core.swarm_status import ManagerPhase, get_local_node_state, is_control_available
+from agent.health.monitor import HealthMonitor
 from agent.ports.manager_process import ManagerFailed, ManagerReady
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
 from agent.swarm.node import NodeEnv, SwarmNode
@@ -65,6 +66,7 @@ class NodeHarness:
                 worker=idle_worker(self.clock),
                 overlays=idle_overlays(self.clock),
                 usage=idle_sampler(self.clock),
+                health=HealthMonitor(FakeClock(), lambda: 0.0),
                 access=AccessSync(AccessReplica()),
                 report_volumes=lambda _: asyncio.Event().wait(),
                 set_trust_policy=lambda _: asyncio.sleep(0),

@@ -1,0 +1,101 @@
+"""Collect the node's faults from their sources, and report them to the leader."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Final, Never, TypeVar
+
+import structlog
+
+from agent.ports.dispatcher import DispatcherClient
+from agent.ports.random_source import RandomSource
+from api.errors import SkepError
+from api.types.node_health import BrokenPath, HealthReport, NodeProblem, limit_report
+from process.backoff import Backoff
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+T = TypeVar("T")
+
+_POLL_INTERVAL_S: Final = 1.0
+_BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
+
+
+class HealthMonitor:
+    """Polls the sources of faults. A source returns what it already knows, and does no I/O.
+
+    spread_s: each report waits for a random part of this time, so that the nodes of a large
+              cluster do not all report the same dead peer at once.
+    """
+
+    def __init__(self, clock: Clock, random: RandomSource) -> None:
+        self._clock = clock
+        self._random = random
+        self._problem_sources: dict[str, Callable[[], Iterable[NodeProblem]]] = {}
+        self._path_sources: dict[str, Callable[[], Iterable[BrokenPath]]] = {}
+        self._probes: dict[str, Callable[[], Awaitable[Iterable[BrokenPath]]]] = {}
+        self.spread_s = 0.0
+
+    def add_problem_source(
+        self, name: str, list_problems: Callable[[], Iterable[NodeProblem]]
+    ) -> None:
+        """Add a function that returns present problems. `name` says what it checks: "the disk"."""
+        self._problem_sources[name] = list_problems
+
+    def set_path_source(
+        self,
+        list_broken: Callable[[], Iterable[BrokenPath]],
+        probe_now: Callable[[], Awaitable[Iterable[BrokenPath]]] | None = None,
+    ) -> None:
+        """Set the source of broken paths. `probe_now` sends packets at once, for `skep doctor`."""
+        self._path_sources["the tunnels"] = list_broken
+        if probe_now is not None:
+            self._probes["the tunnels"] = probe_now
+
+    def build_report(self) -> HealthReport:
+        """Return the present faults. A source that fails is a problem, and hides no others."""
+        failures: list[NodeProblem] = []
+        paths = _collect(self._path_sources, failures)
+        problems = _collect(self._problem_sources, failures)
+        return limit_report(
+            HealthReport(broken_paths=tuple(paths), problems=(*problems, *failures))
+        )
+
+    async def run(self, dispatcher: DispatcherClient, session_id: str) -> Never:
+        """Report each change during a session. A failure never ends it: older leaders refuse all.
+
+        The leader forgets a report with its session, so a healthy node has nothing to send.
+        """
+        sent: HealthReport | None = HealthReport()
+        failures = 0
+        while True:
+            if self.build_report() != sent:
+                if self.spread_s:
+                    await self._clock.sleep(self.spread_s * self._random())
+                report = self.build_report()
+                try:
+                    await dispatcher.report_health(session_id, report)
+                except SkepError as error:
+                    log.debug("health.not_reported", error=error.message)
+                    sent, failures = None, failures + 1  # the leader may have stored it anyway
+                    await self._clock.sleep(_BACKOFF.delay_s(failures, self._random()))
+                    continue
+                sent, failures = report, 0
+            await self._clock.sleep(_POLL_INTERVAL_S)
+
+
+def _collect(sources: dict[str, Callable[[], Iterable[T]]], failures: list[NodeProblem]) -> list[T]:
+    found: list[T] = []
+    for name, source in sources.items():
+        try:
+            found += source()
+        except Exception as error:
+            failures.append(describe_failed_check(name, error))
+    return found
+
+
+def describe_failed_check(name: str, error: Exception) -> NodeProblem:
+    """Return the problem that stands for a check which could not be made."""
+    message = f"the check of {name} failed: {str(error) or type(error).__name__}"
+    return NodeProblem(reason="check-failed", message=message, is_error=False)

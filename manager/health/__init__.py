@@ -1,0 +1,5 @@
+"""The nodes' reports about their own health, and the conclusions from them.
+
+Reports live in the leader's memory, each for as long as its node's session. A node's text is
+untrusted, and a node may lie: `core/reports.py` limits and cleans what it stores.
+"""

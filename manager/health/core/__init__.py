@@ -1,0 +1,1 @@
+"""Pure decisions about the health of nodes and of the paths between them."""

@@ -1,0 +1,55 @@
+"""The leader's table of health reports."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from msgspec.structs import replace
+
+from api.types.node_health import BrokenPath, HealthReport, limit_report
+
+
+class HealthReports:
+    """The latest report of each node that has a session and a fault.
+
+    latest:     the reports by node id. A healthy node, or one of release 0.3.0, has none.
+    listeners:  each is called with a node's id after its report has changed.
+    """
+
+    def __init__(self) -> None:
+        self.latest: dict[str, HealthReport] = {}
+        self.listeners: list[Callable[[str], None]] = []
+        self._paths_to: dict[str, dict[str, BrokenPath]] = {}
+
+    def put(self, node_id: str, report: HealthReport) -> None:
+        """Replace a node's report."""
+        report = limit_report(report)
+        paths = tuple(path for path in report.broken_paths if path.node_id != node_id)
+        report = replace(report, broken_paths=paths)
+        previous = self.latest.get(node_id, _HEALTHY)
+        if report == previous:
+            return
+        for peer_id in {path.node_id for path in previous.broken_paths}:
+            del self._paths_to[peer_id][node_id]
+            if not self._paths_to[peer_id]:
+                del self._paths_to[peer_id]
+        for path in paths:
+            self._paths_to.setdefault(path.node_id, {}).setdefault(node_id, path)
+        if report == _HEALTHY:
+            del self.latest[node_id]
+        else:
+            self.latest[node_id] = report
+        for listener in self.listeners:
+            listener(node_id)
+
+    def drop(self, node_id: str) -> None:
+        """Forget the report of a node whose session has ended."""
+        if node_id in self.latest:
+            self.put(node_id, _HEALTHY)
+
+    def get_paths_to(self, node_id: str) -> Mapping[str, BrokenPath]:
+        """Return the broken paths that lead to a node, by the id of the reporting node."""
+        return self._paths_to.get(node_id, {})
+
+
+_HEALTHY = HealthReport()

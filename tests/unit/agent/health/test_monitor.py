@@ -1,0 +1,74 @@
+"""The health monitor: what it collects, and when it reports."""
+
+import asyncio
+
+import pytest
+
+from agent.health.monitor import HealthMonitor
+from api.errors import Forbidden
+from api.types.node_health import HealthReport, NodeProblem
+from tests.fakes.clock import FakeClock
+from tests.fakes.dispatchers import FakeManager
+
+FULL = NodeProblem(reason="disk-full", message="the disk is full")
+
+
+class Node:
+    """A monitor with one source, and its leader."""
+
+    def __init__(self):
+        self.clock, self.manager, self.problems = FakeClock(), FakeManager(), []
+        self.monitor = HealthMonitor(self.clock, lambda: 0.5)
+        self.monitor.add_problem_source("the disk", lambda: self.problems)
+
+    async def pass_seconds(self, seconds):
+        for _ in range(seconds):
+            for _ in range(3):
+                await asyncio.sleep(0)
+            self.clock.advance(1)
+
+
+@pytest.fixture
+async def node():
+    node = Node()
+    task = asyncio.create_task(node.monitor.run(node.manager, "session"))
+    yield node
+    assert not task.done()
+    task.cancel()
+
+
+async def test_healthy_node_sends_nothing(node):
+    await node.pass_seconds(10)
+    assert node.manager.health_reports == []
+
+
+async def test_fault_and_its_end_are_each_reported_once(node):
+    node.problems = [FULL]
+    await node.pass_seconds(10)
+    node.problems = []
+    await node.pass_seconds(10)
+    assert node.manager.health_reports == [HealthReport(problems=(FULL,)), HealthReport()]
+
+
+async def test_report_is_delayed_in_a_large_cluster(node):
+    node.monitor.spread_s, node.problems = 20, [FULL]
+    await node.pass_seconds(9)
+    assert node.manager.health_reports == []
+    await node.pass_seconds(3)
+    assert node.manager.health_reports == [HealthReport(problems=(FULL,))]
+
+
+async def test_leader_that_refuses_reports_is_asked_rarely_and_keeps_the_session(node):
+    node.manager.health_errors = [Forbidden("unknown method")] * 100
+    node.problems = [FULL]
+    await node.pass_seconds(300)
+    assert 85 < len(node.manager.health_errors) < 100
+
+
+async def test_failed_source_hides_no_other(node):
+    node.problems = [FULL]
+    node.monitor.add_problem_source("the clock", lambda: 1 / 0)
+    assert [(p.reason, p.message) for p in node.monitor.build_report().problems] == [
+        ("disk-full", "the disk is full"),
+        ("check-failed", "the check of the clock failed: division by zero"),
+    ]
