@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
+from api.types.node_health import BrokenPath
 from api.types.overlay import Member, OverlayService
 from engine.core.networks.dns import DnsEntry
 from engine.core.overlay.balance import BalancerTable
@@ -23,6 +24,7 @@ from engine.networks.sandbox import SYSTEM_SANDBOXES
 from engine.overlay.encryption_state import EncryptionState
 from engine.ports.attachments import Attachments, NoAttachments
 from engine.ports.gateway import NodeGateway
+from process.notifier import Notifier
 
 
 class FlowTarget(NamedTuple):
@@ -92,6 +94,10 @@ class OverlayState:
         self.deleted_ages: dict[FlowTarget, int] = {}
         # The number of `reset_zero_weight_connections` calls since a target's weight became 0.
         self.zero_weight_ages: dict[FlowTarget, int] = {}
+        # The results of probes, and a way to probe now. See `engine/paths/report.py`.
+        self.broken_paths: tuple[BrokenPath, ...] = ()
+        self.broken_paths_changed = Notifier()
+        self.probe_paths: Callable[[], Awaitable[None]] | None = None
 
     def get_or_create(self, network_id: str, tunnels: tuple[VxlanTunnel, ...]) -> NetworkState:
         """Return the state of a network; create it if it is unknown or its tunnels changed."""

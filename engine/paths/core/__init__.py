@@ -1,0 +1,1 @@
+"""Decisions about paths to other nodes, without I/O."""

@@ -1,0 +1,30 @@
+"""Read the node's broken paths. The rest of the daemon needs no other module of this package."""
+
+from __future__ import annotations
+
+from api.types.node_health import BrokenPath
+from engine.overlay.env import OverlayEnv
+
+
+def list_broken_paths(env: OverlayEnv) -> tuple[BrokenPath, ...]:
+    """Return the paths that have failed their probes for some seconds, in a stable order."""
+    return env.state.broken_paths
+
+
+async def wait_for_broken_paths(
+    env: OverlayEnv, known: tuple[BrokenPath, ...]
+) -> tuple[BrokenPath, ...]:
+    """Wait until the broken paths differ from `known`, and return them."""
+    state = env.state
+    await state.broken_paths_changed.wait_for(lambda: state.broken_paths != known)
+    return state.broken_paths
+
+
+async def probe_paths(env: OverlayEnv) -> tuple[BrokenPath, ...]:
+    """Probe all paths now, with small and full-sized packets, and return the broken paths.
+
+    It takes half a second if all answer, and otherwise some seconds.
+    """
+    if env.state.probe_paths is not None:
+        await env.state.probe_paths()
+    return env.state.broken_paths
