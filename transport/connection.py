@@ -16,7 +16,12 @@ from typing import TYPE_CHECKING, Final, Generic, TypeVar
 from process.notifier import Notifier
 from transport.core.frames import Http2Error
 from transport.core.http2 import Http2Connection
-from transport.tcp_info import has_unread_input, is_host_silent, measure_ack_age_s
+from transport.tcp_info import (
+    has_unread_input,
+    is_host_silent,
+    measure_round_trip_s,
+    measure_silence_s,
+)
 
 if TYPE_CHECKING:
     from transport.call import Call
@@ -26,6 +31,8 @@ _READ_TURN_S: Final = 0.002
 # Calls wait long before the output reaches this size. Only replies to a peer that sends without
 # reading can exceed it.
 _UNSENT_LIMIT_BYTES: Final = 8 << 20
+# TCP doubles its wait after each loss, so this allows three losses in a row on a distant link.
+_PING_TIMEOUT_ROUND_TRIPS: Final = 20
 STALL_TIMEOUT_S: Final = 20.0
 """How long a stalled event loop or a slow link may delay the answer to a ping."""
 
@@ -213,15 +220,17 @@ class Connection(ABC, Generic[CallT]):
 
     def _compute_ping_wait_s(self, waited_s: float) -> float:
         """Return how much longer to wait for the answer to a ping; at most 0 if it is overdue."""
-        timeout_s = self.get_ping_timeout_s()
+        link_timeout_s = _PING_TIMEOUT_ROUND_TRIPS * measure_round_trip_s(self.socket)
+        timeout_s = min(max(self.get_ping_timeout_s(), link_timeout_s), STALL_TIMEOUT_S)
         if waited_s < timeout_s:
             return timeout_s - waited_s
         if waited_s >= STALL_TIMEOUT_S:
             return 0
         if self.http2.may_peer_stall and not is_host_silent(self.socket, timeout_s):
             return timeout_s
-        # On a slow link the ping waits behind earlier data, so count from the last delivery.
-        return timeout_s - measure_ack_age_s(self.socket)
+        # On a slow link the ping waits behind earlier data, and a TLS record takes a while to
+        # arrive, so count from the last packet.
+        return timeout_s - measure_silence_s(self.socket)
 
 
 def describe_os_error(error: OSError) -> str:

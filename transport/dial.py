@@ -17,7 +17,7 @@ _NEXT_ADDRESS_AFTER_S: Final = 1.0
 async def dial(address: str, context: ssl.SSLContext, name: str) -> ssl.SSLSocket:
     """Return a non-blocking socket to the server with this name at host:port. Errors: OSError."""
     tls_socket = context.wrap_socket(
-        await _open_tcp_socket(address), server_hostname=name, do_handshake_on_connect=False
+        await open_tcp_socket(address), server_hostname=name, do_handshake_on_connect=False
     )
     loop = asyncio.get_running_loop()
     try:
@@ -35,10 +35,15 @@ async def dial(address: str, context: ssl.SSLContext, name: str) -> ssl.SSLSocke
         raise
 
 
-async def _open_tcp_socket(address: str) -> socket.socket:
+async def open_tcp_socket(address: str) -> socket.socket:
     """Resolve host:port anew, and connect to the first of its addresses that answers."""
     loop = asyncio.get_running_loop()
-    *others, last = await loop.getaddrinfo(*split_address(address), type=socket.SOCK_STREAM)
+    host, port = split_address(address)
+    try:  # an IP address needs no thread
+        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+    except socket.gaierror:
+        found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    *others, last = found
     for family, *_, target in others:
         with suppress(OSError):  # includes TimeoutError
             async with asyncio.timeout(_NEXT_ADDRESS_AFTER_S):

@@ -10,6 +10,7 @@ from typing import Final
 
 # state, retransmits, probes, last_data_recv, last_ack_recv
 _TCP_INFO: Final = struct.Struct("=BxBB48xII")
+_ROUND_TRIP_US: Final = struct.Struct("=68xI")
 _ESTABLISHED: Final = 1
 
 
@@ -21,14 +22,21 @@ def is_established(tcp_socket: socket.socket) -> bool:
 
 def is_host_silent(tcp_socket: socket.socket, duration_s: float) -> bool:
     """Return whether the peer's kernel has failed to acknowledge packets for this long."""
-    _, retransmits, unanswered_probes, _, last_ack_ms = _read_tcp_info(tcp_socket)
-    return (retransmits > 0 or unanswered_probes > 1) and last_ack_ms >= duration_s * 1000
+    _, retransmits, unanswered_probes, *ages_ms = _read_tcp_info(tcp_socket)
+    return (retransmits > 0 or unanswered_probes > 1) and min(ages_ms) >= duration_s * 1000
 
 
-def measure_ack_age_s(tcp_socket: socket.socket) -> float:
-    """Return the time since the last acknowledgement of the peer's kernel."""
-    *_, last_ack_ms = _read_tcp_info(tcp_socket)
-    return last_ack_ms / 1000
+def measure_silence_s(tcp_socket: socket.socket) -> float:
+    """Return the time since the last data or acknowledgement of the peer's kernel."""
+    *_, last_data_ms, last_ack_ms = _read_tcp_info(tcp_socket)
+    return min(last_data_ms, last_ack_ms) / 1000
+
+
+def measure_round_trip_s(tcp_socket: socket.socket) -> float:
+    """Return the smoothed round trip, which includes the time in the link's queues."""
+    info = tcp_socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _ROUND_TRIP_US.size)
+    round_trip_us: int = _ROUND_TRIP_US.unpack(info)[0]
+    return round_trip_us / 1_000_000
 
 
 def has_unread_input(tcp_socket: socket.socket) -> bool:

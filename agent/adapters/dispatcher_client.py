@@ -15,7 +15,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -36,7 +36,7 @@ from agent.ports.dispatcher import (
     SessionRequest,
 )
 from api.access.documents import AccessUpdate
-from api.errors import Overloaded, SkepError, Unavailable
+from api.errors import Forbidden, Overloaded, SkepError, Unavailable, Unsupported
 from api.swarm_errors import NoLeader
 from api.types.cluster_volumes import AssignedVolume, VolumeReport
 from api.types.connections import ConnectionCounts
@@ -62,6 +62,8 @@ from protos.skep.v1.identity_pb2 import IssueTokenRequest
 from protos.skep.v1.logs_pb2 import LogsListenRequest, LogsOrder, LogsPosition, LogsPublishRequest
 from protos.usage import to_wire as usage_to_wire
 from transport.any_stub import AnyChannel, AnyStub
+from transport.connection import describe_os_error
+from transport.dial import open_tcp_socket
 
 _UPDATE_TIMEOUT_S = 10.0
 # For calls whose failure ends the session. A new session would only add to a busy leader's work.
@@ -94,6 +96,15 @@ class GrpcDispatchers:
             partial(self._open_log_channel, address, credentials),
             partial(diagnose_handshake, address, credentials),
         )
+
+    async def check_port(self, address: str) -> None:
+        """Open a TCP connection, and close it."""
+        try:
+            (await open_tcp_socket(address)).close()
+        except OSError as error:
+            raise Unavailable(describe_os_error(error)) from error
+        except UnicodeError as error:
+            raise Unavailable("the host's name is invalid") from error
 
 
 class _GrpcDispatcher:
@@ -164,6 +175,11 @@ class _GrpcDispatcher:
             tuple(response.counted_services),
             response.usage_period_ms / 1000,
         )
+
+    async def ping(self, timeout_s: float) -> None:
+        """Wait for an answer; that of a manager before 0.4.0 is a refusal."""
+        with suppress(Unsupported, Forbidden), _translate_unary_errors():
+            await self._stub.Ping(wire.PingRequest(), timeout=timeout_s)
 
     async def pause(self, session_id: str, timeout_s: float) -> None:
         """Announce that this agent is temporarily unavailable, while its tasks keep running."""

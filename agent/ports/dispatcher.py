@@ -148,6 +148,10 @@ class DispatcherClient(Protocol):
         """Send a heartbeat with the node's connection counts and usage, where it collects them."""
         ...
 
+    async def ping(self, timeout_s: float) -> None:
+        """Wait for any answer of the manager, which proves the connection."""
+        ...
+
     async def pause(self, session_id: str, timeout_s: float) -> None:
         """Announce that this agent is temporarily unavailable, while its tasks keep running."""
         ...
@@ -267,4 +271,8 @@ class DispatcherClientFactory(Protocol):
 
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return a client of the dispatcher at host:port; it connects on first use."""
+        ...
+
+    async def check_port(self, address: str) -> None:
+        """Wait until host:port accepts a TCP connection. Errors: Unavailable, with the reason."""
         ...

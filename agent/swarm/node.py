@@ -356,6 +356,7 @@ class SwarmNode:
                 send_heartbeat=self._send_heartbeat,
                 before_heartbeat=self._env.usage.schedule,
                 dial_address=self._resolve_dial_address,
+                is_own_manager=self.is_own_manager,
             ),
             peers,
         )

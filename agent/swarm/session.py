@@ -10,6 +10,7 @@ only slow, and leaves it when another manager knows of a new one.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -19,6 +20,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.core.peers import ManagerPeers
+from agent.core.reconnect import Failure, choose_backoff, get_ping_interval_s
 from agent.ports.dispatcher import (
     DispatcherClient,
     DispatcherClientFactory,
@@ -28,8 +30,9 @@ from agent.ports.dispatcher import (
     SessionRequest,
 )
 from agent.ports.random_source import RandomSource
+from agent.swarm.reachability import Unreachable, find_reachable
 from agent.swarm.standby import StandbyConnection
-from api.errors import Forbidden, NotFound, Overloaded, SkepError, Unauthenticated
+from api.errors import Forbidden, NotFound, Overloaded, SkepError, Unauthenticated, Unavailable
 from process.backoff import Backoff
 from process.clock import Clock
 from process.tasks import wait_first
@@ -39,7 +42,9 @@ if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a
 
 log = structlog.get_logger(__name__)
 
-_BACKOFF = Backoff(initial_s=0.1, max_s=8.0)
+# After this many failures in a row, the log gets one line a minute.
+_LOGGED_FAILURES = 10
+_LOG_INTERVAL_S = 60.0
 # How many times in a row managers may redirect an agent before it backs off.
 _MAX_REDIRECTS = 3
 # The fraction of the interval by which heartbeats may be early, so that nodes do not synchronize.
@@ -84,6 +89,7 @@ class SessionEnv:
     send_heartbeat:       sends a heartbeat, with a timeout; returns the seconds until the next.
     before_heartbeat:     receives the seconds until a heartbeat is sent.
     dial_address:         returns the address to dial for a manager's advertised address.
+    is_own_manager:       returns whether this node's own manager has an address.
     """
 
     dispatchers: DispatcherClientFactory
@@ -102,6 +108,7 @@ class SessionEnv:
     )
     before_heartbeat: Callable[[float], None] = lambda _delay_s: None
     dial_address: Callable[[str], str] = str  # by default, the address is unchanged
+    is_own_manager: Callable[[str], bool] = lambda _address: False
 
 
 class RemovedFromSwarm(Forbidden):
@@ -122,7 +129,8 @@ class ManagerSession:
         self.peers = peers
         self._session_id = ""
         self._failures = 0
-        self._reconnect_window_s = 0.0
+        self._reconnect_window_s = self._heartbeat_s = 0.0
+        self._lost_s = self._logged_s = -math.inf
         self._successor_address = ""
         self._has_lost_session = False
         self._dispatcher: DispatcherClient | None = None
@@ -180,13 +188,18 @@ class ManagerSession:
         while True:
             address = leader_address or self.peers.choose(self._env.random(), tried)
             is_presumed_leader, leader_address = bool(leader_address), ""
+            is_redirected = is_presumed_leader and redirects > 0
             if address is None:
                 await self._back_off()
                 continue
-            # Remember all managers but one, so that a dead one is never tried twice in a row.
-            tried = [*tried, address][-max(len(self.peers.entries) - 1, 1) :]
             started_s = self._env.clock.now_s()
             try:
+                try:
+                    skipped = self.peers.addresses if is_redirected else tried[-1:]
+                    address = await self._find_reachable(address, skipped)
+                finally:
+                    # Remember all managers but one, so that a dead one is not tried twice in a row.
+                    tried = [*tried, address][-max(len(self.peers.entries) - 1, 1) :]
                 redirect = await self._connect(address)
             except SkepError as error:
                 self._record_failure(address, error)
@@ -194,7 +207,8 @@ class ManagerSession:
                     leader_address = self._successor_address
                 elif is_presumed_leader and self._may_be_crowded(started_s):
                     leader_address = address
-                await self._back_off()
+                redirects = 0
+                await self._back_off(_classify(error), self._env.clock.now_s() - started_s)
                 continue
             if redirect is None:
                 # The session is restarted on purpose; the same manager is still the leader.
@@ -206,6 +220,19 @@ class ManagerSession:
                 redirects = 0
                 self._failures += 1
                 await self._back_off()
+
+    async def _find_reachable(self, address: str, skipped: Sequence[str]) -> str:
+        """Return this address if it accepts connections, or else that of another manager.
+
+        Errors:  Unreachable.
+        """
+        if self._standby.has(address):
+            return address
+        others = [other for other in self.peers.addresses if other not in {address, *skipped}]
+        return await find_reachable([address, *others], self._check_port, self._env.clock)
+
+    async def _check_port(self, address: str) -> None:
+        await self._env.dispatchers.check_port(self._env.dial_address(address))
 
     def _may_be_crowded(self, started_s: float) -> bool:
         """Return whether a failed attempt probably timed out behind a large cluster's other nodes.
@@ -261,6 +288,7 @@ class ManagerSession:
             )
         finally:
             self._dispatcher, self._has_lost_session = None, True
+            self._lost_s = self._env.clock.now_s()
 
     async def _register(
         self, dispatcher: DispatcherClient, address: str, request: SessionRequest
@@ -292,6 +320,7 @@ class ManagerSession:
     async def _handle_message(self, message: SessionMessage) -> None:
         self.peers = self.peers.with_managers(message.managers)
         self._reconnect_window_s = message.reconnect_window_s
+        self._heartbeat_s = message.heartbeat_s
         self._successor_address = message.successor_address
         await self._env.on_message(message)
 
@@ -300,13 +329,15 @@ class ManagerSession:
     ) -> LeaderRedirect:
         """Send heartbeats; return if one is late because the cluster has another leader.
 
+        Pings fill the time between them: only a side that sends learns that a connection is lost.
         response_s:  how long the leader took for its last response.
         """
         period_s = message.heartbeat_s
         while True:
             delay_s = period_s * (1 - _JITTER * self._env.random())
             self._env.before_heartbeat(delay_s)
-            await self._env.clock.sleep(delay_s)
+            if redirect := await self._ping_for(delay_s, dispatcher, address, response_s):
+                return redirect
             sent_s = self._env.clock.now_s()
             outcome: float | LeaderRedirect = await wait_first(
                 self._env.send_heartbeat(dispatcher, message.session_id, _HEARTBEAT_TIMEOUT_S),
@@ -315,6 +346,26 @@ class ManagerSession:
             if isinstance(outcome, LeaderRedirect):
                 return outcome
             period_s, response_s = outcome, self._env.clock.now_s() - sent_s
+
+    async def _ping_for(
+        self, duration_s: float, dispatcher: DispatcherClient, address: str, response_s: float
+    ) -> LeaderRedirect | None:
+        """Ping the leader until the time is over, or the cluster has another leader."""
+        clock = self._env.clock
+        end_s = clock.now_s() + duration_s
+        interval_s = get_ping_interval_s(self._reconnect_window_s)
+        while end_s - clock.now_s() > interval_s and not self._env.is_own_manager(address):
+            await clock.sleep(interval_s)
+            if clock.now_s() < end_s and (
+                redirect := await wait_first(
+                    dispatcher.ping(_HEARTBEAT_TIMEOUT_S),
+                    self._wait_for_other_leader(address, response_s),
+                )
+            ):
+                return redirect
+        if (remaining_s := end_s - clock.now_s()) > 0:
+            await clock.sleep(remaining_s)
+        return None
 
     async def _wait_for_other_leader(self, address: str, expected_s: float) -> LeaderRedirect:
         """Ask the other managers in turn, until one knows of a leader at another address.
@@ -382,18 +433,33 @@ class ManagerSession:
     def _record_failure(self, address: str, error: SkepError) -> None:
         self._failures += 1
         self.peers = self.peers.observe(address, succeeded=False)
-        log.warning("session.failed", manager=address, error=error.message)
+        now_s = self._env.clock.now_s()
+        if self._failures <= _LOGGED_FAILURES or now_s - self._logged_s >= _LOG_INTERVAL_S:
+            self._logged_s = now_s
+            log.warning("session.failed", manager=address, error=error.message)
         if isinstance(error, NotFound):
             self._session_id = ""
         is_refusal = isinstance(error, Forbidden | Unauthenticated | NotFound)
         self._env.on_session_lost(RemovedFromSwarm(error.message) if is_refusal else error)
 
-    async def _back_off(self) -> None:
+    async def _back_off(
+        self, failure: Failure = Failure.NOT_REGISTERED, attempt_s: float = 0.0
+    ) -> None:
         # Only the first attempt after a session is spread: the later ones are then apart anyway.
         window_s = self._reconnect_window_s if self._has_lost_session else 0.0
         self._has_lost_session = False
-        delay_s = _BACKOFF.delay_s(self._failures, self._env.random())
+        outage_s = self._env.clock.now_s() - self._lost_s
+        backoff = choose_backoff(failure, outage_s, self._heartbeat_s, self._reconnect_window_s)
+        delay_s = backoff.delay_s(self._failures, self._env.random())
+        if failure is Failure.UNREACHABLE:
+            delay_s = max(delay_s - attempt_s, 0.0)
         await self._env.clock.sleep(delay_s + window_s * self._env.random())
+
+
+def _classify(error: SkepError) -> Failure:
+    if isinstance(error, Unreachable):
+        return Failure.UNREACHABLE
+    return Failure.NOT_REGISTERED if isinstance(error, Unavailable) else Failure.REFUSED
 
 
 async def _read_first(messages: _Messages, timeout_s: float) -> SessionMessage | LeaderRedirect:

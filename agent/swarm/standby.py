@@ -30,6 +30,10 @@ class StandbyConnection:
             self._client, self._target = self._connect(address, credentials), (address, credentials)
         return self._client
 
+    def has(self, address: str) -> bool:
+        """Return whether a client of this manager is held."""
+        return self._client is not None and self._target is not None and self._target[0] == address
+
     def take(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return a client that the caller must close: the held one if it fits, or a new one."""
         if self._client is None or self._target != (address, credentials):

@@ -36,6 +36,8 @@ from protos.skep.v1.dispatcher_pb2 import (
     NodeRole,
     PauseRequest,
     PauseResponse,
+    PingRequest,
+    PingResponse,
     ReportHealthRequest,
     ReportHealthResponse,
     SessionMessage,
@@ -102,6 +104,10 @@ class DispatcherService:
             counted_services=sessions.connections.services,
             usage_period_ms=round(sessions.stats.compute_node_period_s(node_id) * 1000),
         )
+
+    def Ping(self, request: PingRequest, context: ServerCall) -> PingResponse:
+        """Answer an agent that checks its connection."""
+        return PingResponse()
 
     async def Pause(self, request: PauseRequest, context: ServerCall) -> PauseResponse:
         """Record that the caller's agent is restarting, so that its node is not marked down.

@@ -21,6 +21,7 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Control/Status": _MANAGERS,
     "/skep.v1.Dispatcher/Session": _NODES,
     "/skep.v1.Dispatcher/Heartbeat": _NODES,
+    "/skep.v1.Dispatcher/Ping": _NODES,
     "/skep.v1.Dispatcher/Pause": _NODES,
     "/skep.v1.Dispatcher/Leave": _NODES,
     "/skep.v1.Dispatcher/Assignments": _NODES,

@@ -66,6 +66,8 @@ class FakeManager:
     usage: list[UsageReport | None] = field(default_factory=list)
     counted_services: tuple[str, ...] = ()
     leave_count: int = 0
+    ping_count: int = 0
+    ping_error: SkepError | None = None
     pauses: list[str] = field(default_factory=list)
     heartbeat_error: SkepError | None = None
     answers_heartbeats: bool = True
@@ -117,6 +119,13 @@ class FakeManager:
         self.counts.append(connections)
         self.usage.append(usage)
         return HeartbeatReply(5.0, self.counted_services)
+
+    async def ping(self, timeout_s: float) -> None:
+        """Count the ping."""
+        del timeout_s
+        self.ping_count += 1
+        if self.ping_error is not None:
+            raise self.ping_error
 
     async def pause(self, session_id: str, timeout_s: float) -> None:
         """Record the pause."""
@@ -243,6 +252,17 @@ class FakeDispatchers:
     def __init__(self, managers: dict[str, FakeManager]) -> None:
         self.managers = managers
         self.tried: list[str] = []
+        self.checked: list[str] = []
+        self.silent: set[str] = set()
+        self.closed: set[str] = set()
+
+    async def check_port(self, address: str) -> None:
+        """Accept the connection. A `silent` address loses it for good; a `closed` one refuses."""
+        self.checked.append(address)
+        if address in self.closed:
+            raise Unavailable("Connection refused")
+        if address in self.silent:
+            await asyncio.Event().wait()
 
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return the manager at this address."""

@@ -24,19 +24,19 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fprotos/skep/v1/dispatcher.proto\x12\x07skep.v1\"9\n\x13ReportHealthRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12\x0e\n\x06report\x18\x02 \x01(\x0c\"\x16\n\x14ReportHealthResponse\"\x15\n\x13VolumesWatchRequest\"\x17\n\x15VolumesReportResponse\",\n\x08\x41piValue\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x0f\n\x07msgpack\x18\x02 \x01(\x0c\"\xac\x01\n\x0eSessionRequest\x12&\n\x0b\x64\x65scription\x18\x01 \x01(\x0b\x32\x11.skep.v1.ApiValue\x12\x1b\n\x13previous_session_id\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x17\n\x0fmanager_address\x18\x04 \x01(\t\x12\x19\n\x11\x64\x61ta_path_address\x18\x05 \x01(\t\x12\x10\n\x08is_probe\x18\x06 \x01(\x08\"\x9b\x03\n\x0eSessionMessage\x12 \n\x06leader\x18\x01 \x01(\x0b\x32\x10.skep.v1.Manager\x12\x12\n\nsession_id\x18\x02 \x01(\t\x12\x1b\n\x13heartbeat_period_ms\x18\x03 \x01(\r\x12\"\n\x08managers\x18\x04 \x03(\x0b\x32\x10.skep.v1.Manager\x12\x1f\n\x04role\x18\x05 \x01(\x0e\x32\x11.skep.v1.NodeRole\x12\x19\n\x11root_certificates\x18\x06 \x01(\x0c\x12\x19\n\x11renew_certificate\x18\x07 \x01(\x08\x12/\n\x0c\x61vailability\x18\t \x01(\x0e\x32\x19.skep.v1.NodeAvailability\x12\x14\n\x0ctrust_policy\x18\n \x01(\x0c\x12\x19\n\x11has_access_policy\x18\x0b \x01(\x08\x12\x1b\n\x13reconnect_window_ms\x18\x0c \x01(\r\x12\x19\n\x11successor_address\x18\r \x01(\t\x12\x1b\n\x13\x63ompatibility_level\x18\x0e \x01(\tJ\x04\x08\x08\x10\t\";\n\x07Manager\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0e\n\x06weight\x18\x03 \x01(\r\"{\n\x10HeartbeatRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12.\n\x0b\x63onnections\x18\x02 \x01(\x0b\x32\x19.skep.v1.ConnectionCounts\x12#\n\x05usage\x18\x03 \x01(\x0b\x32\x14.skep.v1.UsageReport\"j\n\x11HeartbeatResponse\x12\x11\n\tperiod_ms\x18\x01 \x01(\r\x12\x18\n\x10\x63ounted_services\x18\x02 \x03(\t\x12\x17\n\x0fusage_period_ms\x18\x03 \x01(\r\x12\x0f\n\x07time_ms\x18\x04 \x01(\x03\"<\n\x10\x43onnectionCounts\x12(\n\x06\x63ounts\x18\x01 \x03(\x0b\x32\x18.skep.v1.ConnectionCount\"d\n\x0f\x43onnectionCount\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\r\x12\r\n\x05\x62\x65gun\x18\x03 \x01(\x04\x12\x0f\n\x07refused\x18\x04 \x01(\x04\x12\x12\n\nunanswered\x18\x05 \x01(\x04\"e\n\x0bUsageReport\x12\r\n\x05\x61ge_s\x18\x01 \x01(\x02\x12\"\n\x04node\x18\x02 \x01(\x0b\x32\x14.skep.v1.UsageSample\x12#\n\x05tasks\x18\x03 \x03(\x0b\x32\x14.skep.v1.UsageSample\"\x94\x01\n\x0bUsageSample\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x10\n\x08window_s\x18\x02 \x01(\x02\x12\x11\n\tcpu_cores\x18\x03 \x01(\x02\x12\x14\n\x0cmemory_bytes\x18\x04 \x01(\x02\x12\x1b\n\x13receive_bytes_per_s\x18\x05 \x01(\x02\x12\x1c\n\x14transmit_bytes_per_s\x18\x06 \x01(\x02\"\"\n\x0cPauseRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\"\x0f\n\rPauseResponse\"\x12\n\x10NodeLeaveRequest\"\x13\n\x11NodeLeaveResponse\"9\n\x12\x41ssignmentsRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\r\"\x96\x01\n\x12\x41ssignmentsMessage\x12\x10\n\x08\x63omplete\x18\x01 \x01(\x08\x12\x14\n\x0cmore_follows\x18\x02 \x01(\x08\x12 \n\x03set\x18\x03 \x03(\x0b\x32\x13.skep.v1.Assignment\x12\'\n\x07removed\x18\x04 \x03(\x0b\x32\x16.skep.v1.AssignmentKey\x12\r\n\x05tasks\x18\x05 \x03(\x0c\"B\n\rAssignmentKey\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.skep.v1.AssignmentKind\x12\n\n\x02id\x18\x02 \x01(\t\"S\n\nAssignment\x12#\n\x03key\x18\x01 \x01(\x0b\x32\x16.skep.v1.AssignmentKey\x12 \n\x05value\x18\x02 \x01(\x0b\x32\x11.skep.v1.ApiValue\"F\n\x10TaskStatusUpdate\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12!\n\x06status\x18\x02 \x01(\x0b\x32\x11.skep.v1.ApiValue\"Y\n\x17UpdateTaskStatusRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12*\n\x07updates\x18\x02 \x03(\x0b\x32\x19.skep.v1.TaskStatusUpdate\"\x1a\n\x18UpdateTaskStatusResponse*R\n\x08NodeRole\x12\x19\n\x15NODE_ROLE_UNSPECIFIED\x10\x00\x12\x14\n\x10NODE_ROLE_WORKER\x10\x01\x12\x15\n\x11NODE_ROLE_MANAGER\x10\x02*\x8d\x01\n\x10NodeAvailability\x12!\n\x1dNODE_AVAILABILITY_UNSPECIFIED\x10\x00\x12\x1c\n\x18NODE_AVAILABILITY_ACTIVE\x10\x01\x12\x1b\n\x17NODE_AVAILABILITY_PAUSE\x10\x02\x12\x1b\n\x17NODE_AVAILABILITY_DRAIN\x10\x03*\xbc\x01\n\x0e\x41ssignmentKind\x12\x1f\n\x1b\x41SSIGNMENT_KIND_UNSPECIFIED\x10\x00\x12\x18\n\x14\x41SSIGNMENT_KIND_TASK\x10\x01\x12\x1a\n\x16\x41SSIGNMENT_KIND_SECRET\x10\x02\x12\x1a\n\x16\x41SSIGNMENT_KIND_CONFIG\x10\x03\x12\x1b\n\x17\x41SSIGNMENT_KIND_NETWORK\x10\x04\x12\x1a\n\x16\x41SSIGNMENT_KIND_VOLUME\x10\x05\x32\xf8\x03\n\nDispatcher\x12=\n\x07Session\x12\x17.skep.v1.SessionRequest\x1a\x17.skep.v1.SessionMessage0\x01\x12\x42\n\tHeartbeat\x12\x19.skep.v1.HeartbeatRequest\x1a\x1a.skep.v1.HeartbeatResponse\x12\x36\n\x05Pause\x12\x15.skep.v1.PauseRequest\x1a\x16.skep.v1.PauseResponse\x12>\n\x05Leave\x12\x19.skep.v1.NodeLeaveRequest\x1a\x1a.skep.v1.NodeLeaveResponse\x12I\n\x0b\x41ssignments\x12\x1b.skep.v1.AssignmentsRequest\x1a\x1b.skep.v1.AssignmentsMessage0\x01\x12W\n\x10UpdateTaskStatus\x12 .skep.v1.UpdateTaskStatusRequest\x1a!.skep.v1.UpdateTaskStatusResponse\x12K\n\x0cReportHealth\x12\x1c.skep.v1.ReportHealthRequest\x1a\x1d.skep.v1.ReportHealthResponse2\xbb\x01\n\x07Volumes\x12:\n\x05Watch\x12\x1c.skep.v1.VolumesWatchRequest\x1a\x11.skep.v1.ApiValue0\x01\x12;\n\x06Report\x12\x11.skep.v1.ApiValue\x1a\x1e.skep.v1.VolumesReportResponse\x12\x37\n\x0fReportInventory\x12\x11.skep.v1.ApiValue\x1a\x11.skep.v1.ApiValueb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fprotos/skep/v1/dispatcher.proto\x12\x07skep.v1\"9\n\x13ReportHealthRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12\x0e\n\x06report\x18\x02 \x01(\x0c\"\x16\n\x14ReportHealthResponse\"\x15\n\x13VolumesWatchRequest\"\x17\n\x15VolumesReportResponse\",\n\x08\x41piValue\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x0f\n\x07msgpack\x18\x02 \x01(\x0c\"\xac\x01\n\x0eSessionRequest\x12&\n\x0b\x64\x65scription\x18\x01 \x01(\x0b\x32\x11.skep.v1.ApiValue\x12\x1b\n\x13previous_session_id\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x17\n\x0fmanager_address\x18\x04 \x01(\t\x12\x19\n\x11\x64\x61ta_path_address\x18\x05 \x01(\t\x12\x10\n\x08is_probe\x18\x06 \x01(\x08\"\x9b\x03\n\x0eSessionMessage\x12 \n\x06leader\x18\x01 \x01(\x0b\x32\x10.skep.v1.Manager\x12\x12\n\nsession_id\x18\x02 \x01(\t\x12\x1b\n\x13heartbeat_period_ms\x18\x03 \x01(\r\x12\"\n\x08managers\x18\x04 \x03(\x0b\x32\x10.skep.v1.Manager\x12\x1f\n\x04role\x18\x05 \x01(\x0e\x32\x11.skep.v1.NodeRole\x12\x19\n\x11root_certificates\x18\x06 \x01(\x0c\x12\x19\n\x11renew_certificate\x18\x07 \x01(\x08\x12/\n\x0c\x61vailability\x18\t \x01(\x0e\x32\x19.skep.v1.NodeAvailability\x12\x14\n\x0ctrust_policy\x18\n \x01(\x0c\x12\x19\n\x11has_access_policy\x18\x0b \x01(\x08\x12\x1b\n\x13reconnect_window_ms\x18\x0c \x01(\r\x12\x19\n\x11successor_address\x18\r \x01(\t\x12\x1b\n\x13\x63ompatibility_level\x18\x0e \x01(\tJ\x04\x08\x08\x10\t\";\n\x07Manager\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0e\n\x06weight\x18\x03 \x01(\r\"{\n\x10HeartbeatRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12.\n\x0b\x63onnections\x18\x02 \x01(\x0b\x32\x19.skep.v1.ConnectionCounts\x12#\n\x05usage\x18\x03 \x01(\x0b\x32\x14.skep.v1.UsageReport\"j\n\x11HeartbeatResponse\x12\x11\n\tperiod_ms\x18\x01 \x01(\r\x12\x18\n\x10\x63ounted_services\x18\x02 \x03(\t\x12\x17\n\x0fusage_period_ms\x18\x03 \x01(\r\x12\x0f\n\x07time_ms\x18\x04 \x01(\x03\"<\n\x10\x43onnectionCounts\x12(\n\x06\x63ounts\x18\x01 \x03(\x0b\x32\x18.skep.v1.ConnectionCount\"d\n\x0f\x43onnectionCount\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\r\x12\r\n\x05\x62\x65gun\x18\x03 \x01(\x04\x12\x0f\n\x07refused\x18\x04 \x01(\x04\x12\x12\n\nunanswered\x18\x05 \x01(\x04\"e\n\x0bUsageReport\x12\r\n\x05\x61ge_s\x18\x01 \x01(\x02\x12\"\n\x04node\x18\x02 \x01(\x0b\x32\x14.skep.v1.UsageSample\x12#\n\x05tasks\x18\x03 \x03(\x0b\x32\x14.skep.v1.UsageSample\"\x94\x01\n\x0bUsageSample\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x10\n\x08window_s\x18\x02 \x01(\x02\x12\x11\n\tcpu_cores\x18\x03 \x01(\x02\x12\x14\n\x0cmemory_bytes\x18\x04 \x01(\x02\x12\x1b\n\x13receive_bytes_per_s\x18\x05 \x01(\x02\x12\x1c\n\x14transmit_bytes_per_s\x18\x06 \x01(\x02\"\r\n\x0bPingRequest\"\x0e\n\x0cPingResponse\"\"\n\x0cPauseRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\"\x0f\n\rPauseResponse\"\x12\n\x10NodeLeaveRequest\"\x13\n\x11NodeLeaveResponse\"9\n\x12\x41ssignmentsRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\r\"\x96\x01\n\x12\x41ssignmentsMessage\x12\x10\n\x08\x63omplete\x18\x01 \x01(\x08\x12\x14\n\x0cmore_follows\x18\x02 \x01(\x08\x12 \n\x03set\x18\x03 \x03(\x0b\x32\x13.skep.v1.Assignment\x12\'\n\x07removed\x18\x04 \x03(\x0b\x32\x16.skep.v1.AssignmentKey\x12\r\n\x05tasks\x18\x05 \x03(\x0c\"B\n\rAssignmentKey\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.skep.v1.AssignmentKind\x12\n\n\x02id\x18\x02 \x01(\t\"S\n\nAssignment\x12#\n\x03key\x18\x01 \x01(\x0b\x32\x16.skep.v1.AssignmentKey\x12 \n\x05value\x18\x02 \x01(\x0b\x32\x11.skep.v1.ApiValue\"F\n\x10TaskStatusUpdate\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12!\n\x06status\x18\x02 \x01(\x0b\x32\x11.skep.v1.ApiValue\"Y\n\x17UpdateTaskStatusRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12*\n\x07updates\x18\x02 \x03(\x0b\x32\x19.skep.v1.TaskStatusUpdate\"\x1a\n\x18UpdateTaskStatusResponse*R\n\x08NodeRole\x12\x19\n\x15NODE_ROLE_UNSPECIFIED\x10\x00\x12\x14\n\x10NODE_ROLE_WORKER\x10\x01\x12\x15\n\x11NODE_ROLE_MANAGER\x10\x02*\x8d\x01\n\x10NodeAvailability\x12!\n\x1dNODE_AVAILABILITY_UNSPECIFIED\x10\x00\x12\x1c\n\x18NODE_AVAILABILITY_ACTIVE\x10\x01\x12\x1b\n\x17NODE_AVAILABILITY_PAUSE\x10\x02\x12\x1b\n\x17NODE_AVAILABILITY_DRAIN\x10\x03*\xbc\x01\n\x0e\x41ssignmentKind\x12\x1f\n\x1b\x41SSIGNMENT_KIND_UNSPECIFIED\x10\x00\x12\x18\n\x14\x41SSIGNMENT_KIND_TASK\x10\x01\x12\x1a\n\x16\x41SSIGNMENT_KIND_SECRET\x10\x02\x12\x1a\n\x16\x41SSIGNMENT_KIND_CONFIG\x10\x03\x12\x1b\n\x17\x41SSIGNMENT_KIND_NETWORK\x10\x04\x12\x1a\n\x16\x41SSIGNMENT_KIND_VOLUME\x10\x05\x32\xad\x04\n\nDispatcher\x12=\n\x07Session\x12\x17.skep.v1.SessionRequest\x1a\x17.skep.v1.SessionMessage0\x01\x12\x42\n\tHeartbeat\x12\x19.skep.v1.HeartbeatRequest\x1a\x1a.skep.v1.HeartbeatResponse\x12\x33\n\x04Ping\x12\x14.skep.v1.PingRequest\x1a\x15.skep.v1.PingResponse\x12\x36\n\x05Pause\x12\x15.skep.v1.PauseRequest\x1a\x16.skep.v1.PauseResponse\x12>\n\x05Leave\x12\x19.skep.v1.NodeLeaveRequest\x1a\x1a.skep.v1.NodeLeaveResponse\x12I\n\x0b\x41ssignments\x12\x1b.skep.v1.AssignmentsRequest\x1a\x1b.skep.v1.AssignmentsMessage0\x01\x12W\n\x10UpdateTaskStatus\x12 .skep.v1.UpdateTaskStatusRequest\x1a!.skep.v1.UpdateTaskStatusResponse\x12K\n\x0cReportHealth\x12\x1c.skep.v1.ReportHealthRequest\x1a\x1d.skep.v1.ReportHealthResponse2\xbb\x01\n\x07Volumes\x12:\n\x05Watch\x12\x1c.skep.v1.VolumesWatchRequest\x1a\x11.skep.v1.ApiValue0\x01\x12;\n\x06Report\x12\x11.skep.v1.ApiValue\x1a\x1e.skep.v1.VolumesReportResponse\x12\x37\n\x0fReportInventory\x12\x11.skep.v1.ApiValue\x1a\x11.skep.v1.ApiValueb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'protos.skep.v1.dispatcher_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_NODEROLE']._serialized_start=2172
-  _globals['_NODEROLE']._serialized_end=2254
-  _globals['_NODEAVAILABILITY']._serialized_start=2257
-  _globals['_NODEAVAILABILITY']._serialized_end=2398
-  _globals['_ASSIGNMENTKIND']._serialized_start=2401
-  _globals['_ASSIGNMENTKIND']._serialized_end=2589
+  _globals['_NODEROLE']._serialized_start=2203
+  _globals['_NODEROLE']._serialized_end=2285
+  _globals['_NODEAVAILABILITY']._serialized_start=2288
+  _globals['_NODEAVAILABILITY']._serialized_end=2429
+  _globals['_ASSIGNMENTKIND']._serialized_start=2432
+  _globals['_ASSIGNMENTKIND']._serialized_end=2620
   _globals['_REPORTHEALTHREQUEST']._serialized_start=44
   _globals['_REPORTHEALTHREQUEST']._serialized_end=101
   _globals['_REPORTHEALTHRESPONSE']._serialized_start=103
@@ -65,30 +65,34 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_USAGEREPORT']._serialized_end=1369
   _globals['_USAGESAMPLE']._serialized_start=1372
   _globals['_USAGESAMPLE']._serialized_end=1520
-  _globals['_PAUSEREQUEST']._serialized_start=1522
-  _globals['_PAUSEREQUEST']._serialized_end=1556
-  _globals['_PAUSERESPONSE']._serialized_start=1558
-  _globals['_PAUSERESPONSE']._serialized_end=1573
-  _globals['_NODELEAVEREQUEST']._serialized_start=1575
-  _globals['_NODELEAVEREQUEST']._serialized_end=1593
-  _globals['_NODELEAVERESPONSE']._serialized_start=1595
-  _globals['_NODELEAVERESPONSE']._serialized_end=1614
-  _globals['_ASSIGNMENTSREQUEST']._serialized_start=1616
-  _globals['_ASSIGNMENTSREQUEST']._serialized_end=1673
-  _globals['_ASSIGNMENTSMESSAGE']._serialized_start=1676
-  _globals['_ASSIGNMENTSMESSAGE']._serialized_end=1826
-  _globals['_ASSIGNMENTKEY']._serialized_start=1828
-  _globals['_ASSIGNMENTKEY']._serialized_end=1894
-  _globals['_ASSIGNMENT']._serialized_start=1896
-  _globals['_ASSIGNMENT']._serialized_end=1979
-  _globals['_TASKSTATUSUPDATE']._serialized_start=1981
-  _globals['_TASKSTATUSUPDATE']._serialized_end=2051
-  _globals['_UPDATETASKSTATUSREQUEST']._serialized_start=2053
-  _globals['_UPDATETASKSTATUSREQUEST']._serialized_end=2142
-  _globals['_UPDATETASKSTATUSRESPONSE']._serialized_start=2144
-  _globals['_UPDATETASKSTATUSRESPONSE']._serialized_end=2170
-  _globals['_DISPATCHER']._serialized_start=2592
-  _globals['_DISPATCHER']._serialized_end=3096
-  _globals['_VOLUMES']._serialized_start=3099
-  _globals['_VOLUMES']._serialized_end=3286
+  _globals['_PINGREQUEST']._serialized_start=1522
+  _globals['_PINGREQUEST']._serialized_end=1535
+  _globals['_PINGRESPONSE']._serialized_start=1537
+  _globals['_PINGRESPONSE']._serialized_end=1551
+  _globals['_PAUSEREQUEST']._serialized_start=1553
+  _globals['_PAUSEREQUEST']._serialized_end=1587
+  _globals['_PAUSERESPONSE']._serialized_start=1589
+  _globals['_PAUSERESPONSE']._serialized_end=1604
+  _globals['_NODELEAVEREQUEST']._serialized_start=1606
+  _globals['_NODELEAVEREQUEST']._serialized_end=1624
+  _globals['_NODELEAVERESPONSE']._serialized_start=1626
+  _globals['_NODELEAVERESPONSE']._serialized_end=1645
+  _globals['_ASSIGNMENTSREQUEST']._serialized_start=1647
+  _globals['_ASSIGNMENTSREQUEST']._serialized_end=1704
+  _globals['_ASSIGNMENTSMESSAGE']._serialized_start=1707
+  _globals['_ASSIGNMENTSMESSAGE']._serialized_end=1857
+  _globals['_ASSIGNMENTKEY']._serialized_start=1859
+  _globals['_ASSIGNMENTKEY']._serialized_end=1925
+  _globals['_ASSIGNMENT']._serialized_start=1927
+  _globals['_ASSIGNMENT']._serialized_end=2010
+  _globals['_TASKSTATUSUPDATE']._serialized_start=2012
+  _globals['_TASKSTATUSUPDATE']._serialized_end=2082
+  _globals['_UPDATETASKSTATUSREQUEST']._serialized_start=2084
+  _globals['_UPDATETASKSTATUSREQUEST']._serialized_end=2173
+  _globals['_UPDATETASKSTATUSRESPONSE']._serialized_start=2175
+  _globals['_UPDATETASKSTATUSRESPONSE']._serialized_end=2201
+  _globals['_DISPATCHER']._serialized_start=2623
+  _globals['_DISPATCHER']._serialized_end=3180
+  _globals['_VOLUMES']._serialized_start=3183
+  _globals['_VOLUMES']._serialized_end=3370
 # @@protoc_insertion_point(module_scope)

@@ -194,6 +194,14 @@ class UsageSample(_message.Message):
     transmit_bytes_per_s: float
     def __init__(self, task_id: _Optional[str] = ..., window_s: _Optional[float] = ..., cpu_cores: _Optional[float] = ..., memory_bytes: _Optional[float] = ..., receive_bytes_per_s: _Optional[float] = ..., transmit_bytes_per_s: _Optional[float] = ...) -> None: ...
 
+class PingRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class PingResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class PauseRequest(_message.Message):
     __slots__ = ("session_id",)
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]

@@ -45,6 +45,11 @@ class DispatcherStub:
                 request_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.HeartbeatRequest.SerializeToString,
                 response_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.HeartbeatResponse.FromString,
                 _registered_method=True)
+        self.Ping = channel.unary_unary(
+                '/skep.v1.Dispatcher/Ping',
+                request_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.PingRequest.SerializeToString,
+                response_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.PingResponse.FromString,
+                _registered_method=True)
         self.Pause = channel.unary_unary(
                 '/skep.v1.Dispatcher/Pause',
                 request_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.PauseRequest.SerializeToString,
@@ -91,6 +96,13 @@ class DispatcherServicer:
     def Heartbeat(self, request, context):
         """Report that the node is alive; due once per period, minus some jitter.
         Errors: NOT_FOUND if the session has ended: register again.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Ping(self, request, context):
+        """Check the connection between heartbeats. Errors: managers up to release 0.3.0 refuse the call.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -151,6 +163,11 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.Heartbeat,
                     request_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.HeartbeatRequest.FromString,
                     response_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.HeartbeatResponse.SerializeToString,
+            ),
+            'Ping': grpc.unary_unary_rpc_method_handler(
+                    servicer.Ping,
+                    request_deserializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.PingRequest.FromString,
+                    response_serializer=protos_dot_skep_dot_v1_dot_dispatcher__pb2.PingResponse.SerializeToString,
             ),
             'Pause': grpc.unary_unary_rpc_method_handler(
                     servicer.Pause,
@@ -233,6 +250,33 @@ class Dispatcher:
             '/skep.v1.Dispatcher/Heartbeat',
             protos_dot_skep_dot_v1_dot_dispatcher__pb2.HeartbeatRequest.SerializeToString,
             protos_dot_skep_dot_v1_dot_dispatcher__pb2.HeartbeatResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Ping(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/skep.v1.Dispatcher/Ping',
+            protos_dot_skep_dot_v1_dot_dispatcher__pb2.PingRequest.SerializeToString,
+            protos_dot_skep_dot_v1_dot_dispatcher__pb2.PingResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -380,6 +380,73 @@ async def test_registration_with_a_frozen_leader_moves_to_the_new_one(
     assert harness.losses == []
 
 
+async def _advance_in_steps(harness: SessionHarness, seconds: float) -> None:
+    for _ in range(round(seconds * 10)):
+        await _advance(harness, 0.1001)
+
+
+async def test_lost_session_is_noticed_long_before_the_next_heartbeat(
+    harness: SessionHarness,
+) -> None:
+    await harness.registered(message=replace(session_message(managers=BOTH), heartbeat_s=60))
+    await _advance_in_steps(harness, 5)
+    harness.managers[ONE].ping_error = Unavailable("connection reset")
+
+    await _advance_in_steps(harness, 1.5)
+
+    assert [error.message for error in harness.losses] == ["connection reset"]
+    assert harness.managers[ONE].heartbeats == []
+
+
+async def test_nodes_of_a_large_cluster_send_no_pings(harness: SessionHarness) -> None:
+    await harness.registered(message=replace(session_message(), reconnect_window_s=10))
+
+    await _advance_in_steps(harness, 11)
+
+    assert (harness.managers[ONE].ping_count, len(harness.managers[ONE].heartbeats)) == (0, 2)
+
+
+@pytest.mark.parametrize("cut_s", [1, 3.3, 7.9, 10, 10.2, 150])
+@pytest.mark.parametrize("fault", ["silent", "closed"])
+async def test_node_registers_within_a_second_after_its_link_returns(
+    harness: SessionHarness, fault: str, cut_s: float
+) -> None:
+    await harness.registered()
+    cut: set[str] = getattr(harness.dispatchers, fault)
+    cut.update({ONE, TWO})
+    harness.managers[ONE].messages.put_nowait(None)
+    await _advance_in_steps(harness, cut_s)
+    assert harness.dispatchers.tried == [ONE]
+    assert len(harness.dispatchers.checked) <= 10 + 4 * cut_s
+
+    cut.clear()
+    await _advance_in_steps(harness, 1.1)
+
+    assert len(harness.dispatchers.tried) == 2
+
+
+async def test_silent_manager_does_not_delay_the_next(harness: SessionHarness) -> None:
+    managers = (*BOTH, ("m3", "10.0.0.3:2377"))
+    message = replace(session_message(managers=managers), successor_address="10.0.0.3:2377")
+    await harness.registered(message=message)
+    harness.dispatchers.silent.add("10.0.0.3:2377")
+    harness.managers[ONE].messages.put_nowait(None)
+
+    await _advance_in_steps(harness, 0.4)
+
+    assert harness.dispatchers.tried == [ONE, TWO]
+
+
+async def test_error_names_the_manager_that_does_not_answer(harness: SessionHarness) -> None:
+    await harness.registered(message=session_message())
+    harness.dispatchers.silent.add(ONE)
+    harness.managers[ONE].messages.put_nowait(None)
+
+    await _advance_in_steps(harness, 2.5)
+
+    assert harness.losses[-1].message == f"failed to connect to {ONE}: no answer"
+
+
 async def test_pause_is_sent_only_with_session(harness: SessionHarness) -> None:
     await harness.session.pause()
     await harness.registered()

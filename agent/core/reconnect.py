@@ -1,0 +1,47 @@
+"""How often an agent checks its session, and how soon it tries again after a failure.
+
+The leader replaces a node's tasks some seconds after its last contact, so a node hurries back. In a
+large cluster, the leader names a reconnect window, which slows all nodes down and adds to its
+patience.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+
+from process.backoff import Backoff
+
+_PING_INTERVAL_S = 1.5
+# With this factor, the leader gets about as many pings as it would send itself.
+_WINDOWS_PER_PING = 2
+_FIRST_DELAY_S, _HURRIED_DELAY_S, _PATIENT_DELAY_S = 0.1, 1.0, 8.0
+_HURRY_S = 120.0
+_HURRY_HEARTBEATS = 4
+
+
+class Failure(Enum):
+    """How far an attempt to register came."""
+
+    UNREACHABLE = auto()  # no manager accepted a connection, so the attempt cost them nothing
+    NOT_REGISTERED = auto()
+    REFUSED = auto()  # only an operator can help
+
+
+def get_ping_interval_s(reconnect_window_s: float) -> float:
+    """Return how long a session may be idle before the agent checks its connection."""
+    return max(_PING_INTERVAL_S, _WINDOWS_PER_PING * reconnect_window_s)
+
+
+def choose_backoff(
+    failure: Failure, outage_s: float, heartbeat_s: float, reconnect_window_s: float
+) -> Backoff:
+    """Return the back-off after a failure.
+
+    outage_s:  the time since the last session; infinite without one, when the cluster's size is
+               unknown.
+    """
+    is_recent = outage_s < max(_HURRY_S, _HURRY_HEARTBEATS * heartbeat_s)
+    if failure is Failure.UNREACHABLE or (failure is Failure.NOT_REGISTERED and is_recent):
+        max_s = min(max(_HURRIED_DELAY_S, reconnect_window_s), _PATIENT_DELAY_S)
+        return Backoff(_FIRST_DELAY_S, max_s)
+    return Backoff(_FIRST_DELAY_S, _PATIENT_DELAY_S)

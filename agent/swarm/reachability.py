@@ -1,0 +1,76 @@
+"""Find a manager that accepts TCP connections, before the agent spends seconds on a silent one.
+
+The kernel repeats an unanswered SYN at growing intervals, so one long attempt would find a restored
+link late. Several overlapping attempts find it within half a second, and still allow a slow link.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+
+from api.errors import Unavailable
+from process.clock import Clock
+from process.tasks import cancel
+
+_ROUNDS = 4
+_ROUND_S = 0.5
+_HEAD_START_S = 0.2
+
+
+class Unreachable(Unavailable):
+    """None of the managers accepts a connection."""
+
+    def __init__(self, address: str, reason: str) -> None:
+        super().__init__(f"failed to connect to {address}: {reason}")
+
+
+async def find_reachable(
+    addresses: Sequence[str], check_port: Callable[[str], Awaitable[None]], clock: Clock
+) -> str:
+    """Return the address that first accepts a connection; the first one has a head start.
+
+    The wait is a number of short sleeps, so a stall of this process counts as one at most.
+    Errors:  Unreachable, at once if all refuse the connection.
+    """
+    steps = [(addresses[:1], _HEAD_START_S), (addresses[1:], _ROUND_S - _HEAD_START_S)] * _ROUNDS
+    attempts: dict[asyncio.Future[None], str] = {}
+    reasons: dict[str, str] = {}
+    try:
+        for step_addresses, duration_s in steps:
+            for address in step_addresses:
+                attempts[asyncio.ensure_future(check_port(address))] = address
+            if accepted := await _wait_for_accepted(attempts, reasons, clock, duration_s):
+                return accepted
+            if reasons.keys() >= set(addresses):
+                break
+    finally:
+        await cancel(*attempts)
+    raise Unreachable(addresses[0], reasons.get(addresses[0], "no answer"))
+
+
+async def _wait_for_accepted(
+    attempts: dict[asyncio.Future[None], str],
+    reasons: dict[str, str],
+    clock: Clock,
+    duration_s: float,
+) -> str | None:
+    """Return the first address that accepts in time, and move failed attempts to `reasons`."""
+    timer = asyncio.ensure_future(clock.sleep(duration_s))
+    try:
+        while attempts and not timer.done():
+            await asyncio.wait([timer, *attempts], return_when=asyncio.FIRST_COMPLETED)
+            accepted = None
+            for attempt in [attempt for attempt in attempts if attempt.done()]:
+                address = attempts.pop(attempt)
+                try:
+                    attempt.result()
+                except Unavailable as error:
+                    reasons[address] = error.message
+                else:
+                    accepted = accepted or address
+            if accepted:
+                return accepted
+    finally:
+        await cancel(timer)
+    return None
