@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from contextlib import AsyncExitStack
 
+import structlog
+
 from engine.adapters.network.dns_server import DnsServers
 from engine.adapters.network.host_ports import BoundPorts
 from engine.adapters.network.links import KernelLinks
@@ -28,13 +30,17 @@ from engine.ports.gateway import NodeGateway
 from engine.ports.records import Records
 from engine.settings import LiveSettings
 from process.clock import SystemClock
-from process.lazy_imports import lazy_imports, load
+from process.lazy_imports import InstallationChanged, lazy_imports, load
+from process.tasks import cancel
 
 with lazy_imports():
     from engine.gateway import gateway
     from engine.gateway.haproxy import proxy
+    from engine.paths import prober
     from engine.plugins.networks import driver as remote_driver
     from engine.rootless import host_ports
+
+log = structlog.get_logger(__name__)
 
 
 def create_networks_env(
@@ -110,9 +116,23 @@ def create_overlay_env(
     )
     env.state.load_gateway = lambda: asyncio.to_thread(_create_gateway, env)
     resources.push_async_callback(detach_gateway, env)
+    resources.push_async_callback(cancel, asyncio.create_task(_probe_paths(env), name="paths"))
     add_builtin_drivers(networks, env.flows)
     networks.drivers.add("overlay", OverlayDriver(env))
     return env
+
+
+async def _probe_paths(env: OverlayEnv) -> None:
+    """Load the prober once the node has a peer, and run it."""
+    while not env.state.has_peers:
+        env.state.changed.clear()
+        await env.state.changed.wait()
+    try:
+        await load(prober)
+    except InstallationChanged as error:
+        log.error("paths.need_restart", reason=str(error))  # noqa: TRY400 - it is no bug
+        return
+    await prober.run_prober(env, SystemClock())
 
 
 def _create_gateway(env: OverlayEnv) -> NodeGateway:

@@ -6,7 +6,6 @@ connections, but keeps its established ones. Flows are conntrack entries.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 
 import structlog
@@ -51,7 +50,7 @@ class EngineOverlay:
         self._env = env
         self._list_interfaces = list_interfaces
         self._counting_state = CountingState()
-        self._lock = asyncio.Lock()
+        self._lock = env.state.update_lock
 
     def network_ids(self) -> set[str]:
         """Return the ids of the swarm networks that the engine knows."""

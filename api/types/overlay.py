@@ -13,6 +13,16 @@ from api.types.cluster_networks import ClusterNetwork, PortConfig
 from api.types.gateway import HttpRoute
 
 
+def probe_partner_id(node_id: str) -> str:
+    """Return the id under which a node's ingress address is sent to the nodes that probe it."""
+    return f"{node_id}+probe"
+
+
+def canary_side_id(service_id: str) -> str:
+    """Return the id of the service that lists a rollout's canary tasks."""
+    return f"{service_id}+new"
+
+
 class Member(Struct, frozen=True, kw_only=True):
     """An endpoint on an overlay network: a task, a standalone container, or a node itself.
 

@@ -111,6 +111,14 @@ class Gateway:
                 await self._sync()
             await self._holds.release(lambda id_: id_ in addresses or bool(self._failure))
 
+    async def refresh_routes(self, network_id: str, service_ids: Iterable[str]) -> None:
+        """Apply a change of the usable targets that no update of the managers has caused."""
+        async with self._lock:
+            if self._is_synced:
+                await self._apply_changes(self._build_plans(network_id, service_ids))
+            if not self._is_synced and not self._failure and self._addresses:
+                await self._sync()
+
     async def repair(self) -> None:
         """Retry failed steps whose backoff has expired."""
         async with self._lock:
@@ -275,9 +283,8 @@ class Gateway:
         plans: dict[str, RoutePlan | None] = {}
         if endpoint is not None and net_state is not None:
             for service_id in service_ids:
-                plans |= build_route_plans(
-                    endpoint, service_id, net_state.services.get(service_id), net_state.members
-                )
+                service = net_state.get_usable_service(service_id)
+                plans |= build_route_plans(endpoint, service_id, service, net_state.members)
         return plans
 
     def _build_urgent_plans(self, update: NetworkUpdate) -> dict[str, RoutePlan | None]:
@@ -292,7 +299,8 @@ class Gateway:
             return plans
         for service in update.services:
             if service.http is not None and net_state.members.keys() >= service.targets.keys():
-                plans |= build_route_plans(endpoint, service.id, service, net_state.members)
+                usable = net_state.filter_service(service)
+                plans |= build_route_plans(endpoint, service.id, usable, net_state.members)
         return plans
 
 

@@ -110,6 +110,24 @@ async def retire_published_targets(
         await _delete(env, [HOST_NETNS], deleted_addresses, _to_flow_kinds({protocol}))
 
 
+async def move_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
+    """Let UDP flows and unanswered connections to unreachable targets be balanced again."""
+    await _delete_on_network(env, network_id, addresses, FlowKind.DATAGRAMS | FlowKind.UNANSWERED)
+    if not addresses or (mesh := env.state.host_mesh) is None:
+        return
+    # The host's flows lead to the ingress sandbox, which rejects them if it has no target left.
+    hops = _list_ingress_addresses(env)
+    for port in list(env.state.published_ports):
+        protocol, number = port
+        if protocol == "udp" and mesh.targets(port).isdisjoint(f"{hop} . {number}" for hop in hops):
+            await _delete(env, [HOST_NETNS], hops, FlowKind.DATAGRAMS, number)
+
+
+async def delete_stuck_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
+    """Delete the TCP flows that wait in vain for these targets, so that their clients are reset."""
+    await _delete_on_network(env, network_id, addresses, FlowKind.STUCK, skip_idle=True)
+
+
 async def delete_unanswered_flows(env: OverlayEnv) -> None:
     """Delete stuck TCP flows to recently retired targets, and TCP flows to deleted targets."""
     state = env.state

@@ -63,7 +63,8 @@ async def remove_overlay(env: OverlayEnv, network_id: str) -> bool:
             return False  # the HTTP gateway may still be disconnecting from the network
         net_state = get_network_state(env, network)
         for service_id in list(net_state.services):
-            _store_service(env, network_id, net_state, service_id, None)
+            del net_state.services[service_id]
+            _update_usable_service(env, network_id, net_state, service_id)
         for member_id in net_state.members:
             env.store.dns.drop(_dns_key(network_id, member_id))
         await env.store.drop(network)
@@ -102,6 +103,7 @@ async def set_members(
             _store_member(env, network_id, net_state, member_id, member)
             if member is not None:
                 env.state.cancel_flow_deletion(network_id, member.addresses)
+        env.state.record_change(net_state)
         old_nodes = net_state.peers.nodes
         change = net_state.peers.update(
             {id_: to_peer(member, env.state.node_id) for id_, member in changes.items()}
@@ -148,10 +150,18 @@ async def set_services(
         for service_id, service in changes.items():
             if (existing := net_state.services.get(service_id)) is not None:
                 old_targets |= targets_by_address(existing, net_state.members)
-            _store_service(env, network_id, net_state, service_id, service)
-            if service is not None:
+            if service is None:
+                net_state.services.pop(service_id, None)
+            else:
+                net_state.services[service_id] = service
                 new_targets |= targets_by_address(service, net_state.members)
+        env.state.record_change(net_state)
         retire_targets(env, network_id, old_targets, new_targets)
+        # The filter comes after all services, since it reads the sides of rollouts.
+        for service_id in changes:
+            _update_usable_service(env, network_id, net_state, service_id)
+            if (usable := net_state.filtered.get(service_id)) is not None:
+                new_targets |= targets_by_address(usable, net_state.members)
         net_state.is_synced = net_state.is_synced or replace_all
         sandboxes = env.store.sandboxes_on(network_id)
         await update_balancers(env, sandboxes, new_targets, old_targets.keys() - new_targets.keys())
@@ -160,8 +170,8 @@ async def set_services(
 async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[TargetsChange]) -> None:
     """Add and remove targets of known services.
 
-    The cost depends on the change, not on the services' size. Added targets must be known members.
-    Removed targets need not be members any more.
+    While all nodes are reachable, the cost depends on the change, not on the services' size. Added
+    targets must be known members. Removed targets need not be members any more.
     Errors:  NoSuchNetwork.
     """
     network = env.store.get(network_id)
@@ -170,8 +180,8 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
         removed_targets: dict[str, Mapping[str, int]] = {}
         new_targets: dict[str, Mapping[str, int]] = {}
         # If a removed target is no longer a member, its address is unknown, so all targets of the
-        # service are replaced.
-        full_targets: dict[str, Mapping[str, int]] = {}
+        # service are replaced. So are those of a service with unreachable targets.
+        full_ids: set[str] = set()
         for change in changes:
             service = net_state.services.get(change.service_id)
             if service is None:
@@ -181,18 +191,62 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
             service_with_added = replace(service, targets=change.targets)
             new_targets |= targets_by_address(service_with_added, net_state.members)
             updated_service = replace(service, targets=change.apply_to(service.targets))
-            if not net_state.members.keys() >= set(change.removed):
-                full_targets |= targets_by_address(updated_service, net_state.members)
-            net_state.services[change.service_id] = updated_service
-            _update_target_entries(env, network_id, net_state, change)
+            net_state.services[service.id] = updated_service
+            is_filtered = service.id in net_state.filtered or (
+                net_state.filter_service(updated_service) is not updated_service
+            )
+            if is_filtered:
+                _update_usable_service(env, network_id, net_state, service.id)
+            else:
+                _update_target_entries(env, network_id, net_state, change)
+            if is_filtered or not net_state.members.keys() >= set(change.removed):
+                full_ids.add(service.id)
+        full_targets = _map_usable_targets(net_state, full_ids)
+        env.state.record_change(net_state)
         retire_targets(env, network_id, removed_targets, new_targets)
         weights = {
             vip: {**removed_targets.get(vip, {}), **new_targets.get(vip, {})}
             for vip in removed_targets | new_targets
+            if vip not in full_targets
         }
         await update_balancers(
             env, env.store.sandboxes_on(network_id), full_targets, weights=weights
         )
+
+
+async def set_unreachable_nodes(
+    env: OverlayEnv, network: NetworkRecord, addresses: frozenset[str]
+) -> set[str]:
+    """Remove the targets on these nodes from virtual addresses and DNS, and restore all others.
+
+    Returns the ids of the services that have changed. Unlike retired targets, unreachable ones keep
+    their established connections.
+    """
+    async with env.state.lock(network.id):
+        net_state = env.state.find(network.id)
+        if net_state is None or net_state.unreachable == addresses:
+            return set()
+        net_state.unreachable = addresses
+        changed_ids = {
+            service_id
+            for service_id, service in net_state.services.items()
+            if net_state.filter_service(service) != net_state.get_usable_service(service_id)
+        }
+        for service_id in changed_ids:
+            _update_usable_service(env, network.id, net_state, service_id)
+        if targets := _map_usable_targets(net_state, changed_ids):
+            await update_balancers(env, env.store.sandboxes_on(network.id), targets)
+        return changed_ids
+
+
+def _map_usable_targets(
+    net_state: NetworkState, service_ids: Iterable[str]
+) -> dict[str, Mapping[str, int]]:
+    return {
+        address: targets
+        for service in filter(None, map(net_state.get_usable_service, service_ids))
+        for address, targets in targets_by_address(service, net_state.members).items()
+    }
 
 
 def _update_target_entries(
@@ -227,14 +281,14 @@ def _store_member(
         env.store.dns.put(key, {network_id: build_dns_entry(member.names, member.addresses)})
 
 
-def _store_service(
-    env: OverlayEnv,
-    network_id: str,
-    net_state: NetworkState,
-    service_id: str,
-    service: OverlayService | None,
+def _update_usable_service(
+    env: OverlayEnv, network_id: str, net_state: NetworkState, service_id: str
 ) -> None:
-    """Set or remove a service, and replace its DNS entries."""
+    """Filter a service that was stored or removed, and replace its DNS entries."""
+    net_state.filtered.pop(service_id, None)
+    service = net_state.services.get(service_id)
+    if service is not None and (usable := net_state.filter_service(service)) is not service:
+        service = net_state.filtered[service_id] = usable
     prefix = _dns_key(network_id, "")
     old_entries = net_state.dns_entries.get(service_id, {})
     new_entries = build_service_entries(service_id, service, net_state.members)
@@ -245,10 +299,8 @@ def _store_service(
             env.store.dns.put(prefix + key, {network_id: entry})
     if service is None:
         net_state.dns_entries.pop(service_id, None)
-        net_state.services.pop(service_id, None)
     else:
         net_state.dns_entries[service_id] = new_entries
-        net_state.services[service_id] = service
 
 
 def _dns_key(network_id: str, name: str) -> str:

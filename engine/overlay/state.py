@@ -7,17 +7,18 @@ of a service.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from api.types.node_health import BrokenPath
-from api.types.overlay import Member, OverlayService
+from api.types.overlay import Member, OverlayService, canary_side_id
 from engine.core.networks.dns import DnsEntry
 from engine.core.overlay.balance import BalancerTable
 from engine.core.overlay.discovery import targets_by_address
 from engine.core.overlay.mesh import MeshTable, Port
 from engine.core.overlay.overlay import PeerTable, VxlanTunnel
+from engine.core.overlay.reachable import filter_targets
 from engine.core.overlay.source_filter import SourceFilter
 from engine.core.overlay.tunnel_filter import TunnelFilter
 from engine.networks.sandbox import SYSTEM_SANDBOXES
@@ -42,6 +43,8 @@ class NetworkState:
     """Members and services of one network, from the managers' updates.
 
     `is_open` means that its namespace exists, `is_synced` that the list of services is complete.
+    `services` are as the managers sent them. Load balancing uses `get_usable_service`, which omits
+    the targets on the nodes at the `unreachable` addresses.
     """
 
     def __init__(self, tunnels: tuple[VxlanTunnel, ...]) -> None:
@@ -53,12 +56,38 @@ class NetworkState:
         self.source_filter: SourceFilter | None = None
         self.is_open = False
         self.is_synced = False
+        self.version = 0  # counts the changes of members and services
+        self.unreachable: frozenset[str] = frozenset()
+        self.filtered: dict[str, OverlayService] = {}  # only services that the filter changes
+
+    def get_usable_service(self, service_id: str) -> OverlayService | None:
+        """Return a service with the targets that may get new connections from this node."""
+        return self.filtered.get(service_id) or self.services.get(service_id)
+
+    def filter_service(self, service: OverlayService) -> OverlayService:
+        """Return a service without its unreachable targets; the same object if that is all."""
+        side = self.services.get(canary_side_id(service.id))
+        return filter_targets(service, self.members, self.unreachable, side.targets if side else ())
+
+    def list_withdrawn_addresses(self, nodes: Collection[str] | None = None) -> set[str]:
+        """Return the addresses of the targets that the filter removes, on these or all nodes."""
+        members = (
+            self.members.get(member_id)
+            for service_id, usable in self.filtered.items()
+            for member_id in self.services[service_id].targets.keys() - usable.targets.keys()
+        )
+        return {
+            address
+            for member in members
+            if member is not None and (nodes is None or member.node_address in nodes)
+            for address in member.addresses
+        }
 
     def targets_by_address(self) -> dict[str, Mapping[str, int]]:
-        """Return targets and their weights by virtual address, for all services."""
+        """Return the usable targets and their weights by virtual address, for all services."""
         return {
             address: targets
-            for service in self.services.values()
+            for service in (self.services | self.filtered).values()
             for address, targets in targets_by_address(service, self.members).items()
         }
 
@@ -71,6 +100,10 @@ class OverlayState:
         self.node_id = ""
         self._networks: dict[str, NetworkState] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        # Serializes the managers' updates with those that probes cause.
+        self.update_lock = asyncio.Lock()
+        # Set when networks, members or services change; the prober clears it.
+        self.changed = asyncio.Event()
         self.encryption = EncryptionState()
         self.balancers: dict[str, BalancerTable] = {}
         # Sandboxes from the previous daemon run whose balancer tables have not been rebuilt yet.
@@ -98,6 +131,16 @@ class OverlayState:
         self.broken_paths: tuple[BrokenPath, ...] = ()
         self.broken_paths_changed = Notifier()
         self.probe_paths: Callable[[], Awaitable[None]] | None = None
+
+    @property
+    def has_peers(self) -> bool:
+        """Whether another node has a member on any network."""
+        return any(net_state.peers.has_nodes for net_state in self._networks.values())
+
+    def record_change(self, net_state: NetworkState) -> None:
+        """Record that a network's members or services have changed."""
+        net_state.version += 1
+        self.changed.set()
 
     def get_or_create(self, network_id: str, tunnels: tuple[VxlanTunnel, ...]) -> NetworkState:
         """Return the state of a network; create it if it is unknown or its tunnels changed."""
@@ -129,6 +172,7 @@ class OverlayState:
     def forget(self, network_id: str) -> None:
         """Drop the state of a network, if any."""
         self._networks.pop(network_id, None)
+        self.changed.set()
         self.zero_weight_ages = {
             target: age
             for target, age in self.zero_weight_ages.items()

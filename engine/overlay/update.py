@@ -45,12 +45,12 @@ async def _update_routing_mesh(
     )
     if ingress_addresses:
         await open_ingress(env, update.network_id, ingress_addresses)
-    services = get_network_state(env, env.store.get(update.network_id)).services
+    net_state = get_network_state(env, env.store.get(update.network_id))
     changed_ids = [
         *update.removed_services,
         *(service.id for service in update.services),
         *(change.service_id for change in update.targets),
     ]
     if changed_ids or ingress_addresses or is_full_update:
-        changes = {service_id: services.get(service_id) for service_id in changed_ids}
+        changes = {id_: net_state.get_usable_service(id_) for id_ in changed_ids}
         await set_published_services(env, update.network_id, changes, replace_all=is_full_update)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Protocol
 
 from api.types.gateway import GatewayReport
@@ -22,6 +23,9 @@ class NodeGateway(Protocol):
 
     async def apply(self, update: OverlayUpdate) -> None:
         """Apply an update after the overlay networks have applied it."""
+
+    async def refresh_routes(self, network_id: str, service_ids: Iterable[str]) -> None:
+        """Apply a change of the usable targets that no update of the managers has caused."""
 
     async def repair(self) -> None:
         """Retry failed steps whose backoff has expired. Call this every few seconds."""

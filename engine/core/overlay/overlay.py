@@ -146,6 +146,21 @@ class PeerTable:
         """The addresses of other nodes with endpoints on the network."""
         return set(self._nodes)
 
+    @property
+    def has_nodes(self) -> bool:
+        """Whether any other node has an endpoint on the network."""
+        return bool(self._nodes)
+
+    def find_node(self, mac: str) -> str:
+        """Return the address of the node with this endpoint; "" if it is unknown."""
+        entries = (self._forwarding.get((vni, mac)) for _, vni in self._tunnels)
+        return next(map(_last_value, filter(None, entries)), "")
+
+    def find_vni(self, address: str) -> int | None:
+        """Return the id of the tunnel for an endpoint's first address."""
+        parsed = ip_address(address)
+        return next((vni for subnet, vni in self._tunnels if parsed in subnet), None)
+
     def tables(self) -> KernelTables:
         """Return the complete kernel tables."""
         return self._build_tables(self._neighbours, self._forwarding)
@@ -185,17 +200,13 @@ class PeerTable:
         self, peer: OverlayPeer | None
     ) -> list[tuple[dict[Key, dict[str, str]], Key, str]]:
         """Return (table, key, value) for each forwarding and neighbour entry of a peer."""
-        vni = self._find_vni(peer.addresses[0]) if peer is not None and peer.addresses else None
+        vni = self.find_vni(peer.addresses[0]) if peer is not None and peer.addresses else None
         if peer is None or vni is None:
             return []
         return [
             (self._forwarding, (vni, peer.mac), peer.node),
             *((self._neighbours, (vni, address), peer.mac) for address in peer.addresses),
         ]
-
-    def _find_vni(self, address: str) -> int | None:
-        parsed = ip_address(address)
-        return next((vni for subnet, vni in self._tunnels if parsed in subnet), None)
 
     def _build_tables(self, neighbours: Iterable[Key], forwarding: Iterable[Key]) -> KernelTables:
         return KernelTables(

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
+from api.types.overlay import canary_side_id
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -46,7 +47,7 @@ def effective_share(rollout: Rollout, stable_count: int) -> int:
 
 def side_ids(service_id: str) -> tuple[str, str]:
     """Return the ids under which a service's canary and stable sides are sent to nodes."""
-    return f"{service_id}{_SEPARATOR}{_CANARY}", f"{service_id}{_SEPARATOR}{_STABLE}"
+    return canary_side_id(service_id), f"{service_id}{_SEPARATOR}{_STABLE}"
 
 
 def split_side_id(endpoint_id: str) -> tuple[str, str]:

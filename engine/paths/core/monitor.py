@@ -1,0 +1,210 @@
+"""Schedule the probes of all paths within a fixed budget, and match the answers to them.
+
+Regular probes are sent together, in *rounds*. While the budget suffices, each round probes every
+path in use. Beyond that, the paths with recent traffic come first, the others take turns, and
+traffic replaces a probe.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict, deque
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import islice
+from typing import Final, NamedTuple
+
+from engine.paths.core.frames import TOKEN_MASK
+from engine.paths.core.path import Path, Probe
+from engine.paths.core.routes import PathKey, PathSpec
+
+ROUND_TICKS: Final = 4
+PATHS_PER_ROUND: Final = 100
+
+_BUSY_PATHS_PER_ROUND: Final = PATHS_PER_ROUND * 3 // 4
+_UNUSED_ROUND_TICKS: Final = 12
+_BUSY_TICKS: Final = 600
+_TOKEN_LIFETIME_TICKS: Final = 50
+# A short failure is no finding. A new peer gets longer: it may have yet to learn of this node.
+_REPORT_AFTER_TICKS, _REPORT_NEW_AFTER_TICKS = 20, 50
+
+
+class _SentProbe(NamedTuple):
+    path: Path
+    probe: Probe
+    tick: int
+
+
+class PathMonitor:
+    """All paths of this node. Tokens count up from `first_token`, which should be random."""
+
+    def __init__(self, first_token: int) -> None:
+        self.tick = 0
+        self._token = first_token
+        self._paths: dict[PathKey, Path] = {}
+        self._used: deque[Path] = deque()
+        self._unused: list[Path] = []
+        self._busy: OrderedDict[Path, int] = OrderedDict()  # with the tick of the last traffic
+        self._waiting: dict[Path, None] = {}
+        self._withdrawn: dict[Path, None] = {}
+        self._limited: dict[Path, None] = {}
+        self._sent: OrderedDict[int, _SentProbe] = OrderedDict()
+        self._round_at = self._unused_round_at = 0
+
+    def __bool__(self) -> bool:
+        return bool(self._paths)
+
+    @property
+    def ticks_to_sleep(self) -> int:
+        """The number of ticks until the next call of `advance`."""
+        if self._waiting or self._withdrawn:
+            return 1
+        return max(self._round_at - self.tick, 1)
+
+    @property
+    def withdrawn(self) -> frozenset[PathKey]:
+        """The paths whose targets must get no new connections."""
+        return frozenset(path.key for path in self._withdrawn)
+
+    @property
+    def is_about_to_withdraw(self) -> bool:
+        """Whether a path will fail unless it answers very soon."""
+        return any(path.is_about_to_fail for path in self._waiting)
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether each path has answered its small and large probes, or is known as broken."""
+        broken = set(self.list_broken())
+        return all(
+            path in broken or (path.withdrawn_at is None and not path.is_checking_sizes)
+            for path in self._paths.values()
+            if path.spec.routes
+        )
+
+    def list_failed(self) -> list[Path]:
+        """Return the paths that do not answer at present."""
+        return [path for path in self._withdrawn if path.is_failed]
+
+    def list_broken(self) -> list[Path]:
+        """Return the paths that have been withdrawn for some time, or that lose large packets."""
+        return [
+            path
+            for path in self._withdrawn | self._limited
+            if self.is_long_withdrawn(path) or path.sizes.limit_bytes
+        ]
+
+    def is_long_withdrawn(self, path: Path) -> bool:
+        """Return whether a path's failure has lasted long enough to be reported."""
+        delay = _REPORT_AFTER_TICKS if path.has_answered else _REPORT_NEW_AFTER_TICKS
+        return path.withdrawn_at is not None and self.tick - path.withdrawn_at >= delay
+
+    def set_paths(self, specs: Mapping[PathKey, PathSpec]) -> None:
+        """Replace the paths. Those that remain keep their state and their turn."""
+        for key in self._paths.keys() - specs.keys():
+            self._forget(self._paths.pop(key))
+        for key, spec in specs.items():
+            if (path := self._paths.get(key)) is None:
+                self._paths[key] = Path(key, spec)
+                continue
+            path.set_spec(spec)
+            if path in self._withdrawn and not spec.routes:  # it could never answer again
+                self._forget(path)
+                self._paths[key] = Path(key, spec)
+        used = {path: None for path in self._paths.values() if path.spec.is_in_use}
+        in_turn = dict.fromkeys(path for path in self._used if path in used)
+        self._used = deque(in_turn | used)
+        self._round_at = min(self._round_at, self.tick + ROUND_TICKS)
+        self._unused = [path for path in self._paths.values() if path not in used]
+
+    def request_checks(self) -> None:
+        """Probe all paths as soon as the budget allows, also with large packets."""
+        self._round_at = self._unused_round_at = 0
+        for path in self._paths.values():
+            path.request_size_check()
+
+    def advance(
+        self, ticks: int, tokens: Iterable[int], heard: Iterable[PathKey]
+    ) -> list[tuple[int, Probe]]:
+        """Let ticks pass, and return the probes to send, each with its token.
+
+        tokens:  those of all answers that have arrived.
+        heard:   paths over which clients have been answered since the last call.
+        """
+        self.tick += ticks
+        self._record_answers(tokens)
+        self._record_traffic(heard)
+        due = [(path, path.check_timeouts(self.tick)) for path in self._waiting if path.is_waiting]
+        for path, _ in due:
+            if path.is_failed:
+                self._withdrawn[path] = None
+                self._busy[path] = self.tick
+        self._resume_paths()
+        for path in self._select_paths():
+            due.append((path, path.start_round(self.tick)))
+            if path.sizes.limit_bytes:
+                self._limited[path] = None
+            elif self._limited:
+                self._limited.pop(path, None)
+        self._waiting = {path: None for path, _ in due if path.is_waiting}
+        return [self._register(path, probe) for path, probes in due for probe in probes]
+
+    def _record_answers(self, tokens: Iterable[int]) -> None:
+        for token in tokens:
+            if (sent := self._sent.pop(token, None)) is not None:
+                sent.path.on_answer(sent.probe, sent.tick, self.tick)
+        while self._sent and (
+            next(iter(self._sent.values())).tick < self.tick - _TOKEN_LIFETIME_TICKS
+        ):
+            self._sent.popitem(last=False)
+
+    def _record_traffic(self, heard: Iterable[PathKey]) -> None:
+        for key in heard:
+            if (path := self._paths.get(key)) is not None:
+                path.on_traffic(self.tick)
+                self._busy[path] = self.tick
+
+    def _resume_paths(self) -> None:
+        for path in list(self._withdrawn):
+            path.resume_if_due(self.tick)
+            if path.withdrawn_at is None:
+                del self._withdrawn[path]
+
+    def _select_paths(self) -> Iterable[Path]:
+        """Return the paths of the round, if one is due."""
+        if self.tick < self._round_at:
+            return ()
+        if len(self._used) <= PATHS_PER_ROUND:
+            selected = dict.fromkeys(self._used)
+        else:
+            selected = dict.fromkeys(self._take_busy_paths())
+            count = PATHS_PER_ROUND - len(selected)
+            selected |= dict.fromkeys(islice(self._used, count))
+            self._used.rotate(-count)
+        # An unused path takes part in every round only while its state is changing.
+        selected |= {path: None for path in self._unused if _is_changing(path)}
+        self._round_at = self.tick + (ROUND_TICKS if selected else _UNUSED_ROUND_TICKS)
+        if self.tick >= self._unused_round_at:
+            self._unused_round_at = self.tick + _UNUSED_ROUND_TICKS
+            selected |= dict.fromkeys(self._unused)
+        return selected
+
+    def _take_busy_paths(self) -> Iterator[Path]:
+        """Yield the next paths with recent traffic, unless that traffic has just proven them."""
+        for path, heard_at in list(islice(self._busy.items(), _BUSY_PATHS_PER_ROUND)):
+            self._busy.move_to_end(path)
+            if self.tick - heard_at > _BUSY_TICKS and path not in self._withdrawn:
+                del self._busy[path]
+            elif self.tick - heard_at >= ROUND_TICKS:
+                yield path
+
+    def _register(self, path: Path, probe: Probe) -> tuple[int, Probe]:
+        self._token = (self._token + 1) & TOKEN_MASK
+        self._sent[self._token] = _SentProbe(path, probe, self.tick)
+        return self._token, probe
+
+    def _forget(self, path: Path) -> None:
+        for paths in (self._busy, self._waiting, self._withdrawn, self._limited):
+            paths.pop(path, None)
+
+
+def _is_changing(path: Path) -> bool:
+    is_held = path.withdrawn_at is not None and not path.is_failed
+    return is_held or (path.has_answered and path.is_checking_sizes)

@@ -1,0 +1,180 @@
+"""The state of one path.
+
+                       a probe is overdue              4 rounds are overdue
+        answering ───────────────────────► suspected ───────────────────────► failed
+            ▲  ▲                               │                              ▲   │ an answer
+            │  └────────── an answer ──────────┘         4 rounds are overdue │   ▼
+            └──────────────────────────────── the hold time has passed ────── held
+
+The targets behind a failed or held path are *withdrawn*. Time is counted in *ticks*, the prober's
+wake-ups. It reads all answers before each, so a stall of this node makes no probe overdue.
+"""
+
+from __future__ import annotations
+
+from math import ceil
+from typing import Final, NamedTuple
+
+from engine.paths.core.frames import SMALL_BYTES, ProbeKind
+from engine.paths.core.routes import PathKey, PathSpec, Route
+from engine.paths.core.sizes import SizeSearch
+
+TICK_S: Final = 0.1
+
+_ROUNDS_TO_FAIL: Final = 4
+_ROUTES_PER_BURST: Final = 2
+_FIRST_TIMEOUT_TICKS: Final = 5
+_MAX_ROUND_TRIP_TICKS: Final = 20
+_ROUND_TRIP_DECAY: Final = 0.9
+# The hold time doubles with each failure, until the path has been stable for a while.
+_MIN_HOLD_TICKS, _MAX_HOLD_TICKS, _STABLE_TICKS = 10, 160, 300
+_SIZE_CHECK_TICKS: Final = 50
+
+
+class Probe(NamedTuple):
+    """A packet to send."""
+
+    route: Route
+    kind: ProbeKind
+    size_bytes: int = SMALL_BYTES
+
+
+class Path:
+    """The probes and answers of one path. Methods take the current tick."""
+
+    def __init__(self, key: PathKey, spec: PathSpec) -> None:
+        self.key = key
+        self.spec = spec
+        self.has_answered = False
+        self.is_failed = False
+        self.withdrawn_at: int | None = None
+        self.sizes = SizeSearch(0)
+        self._size_due = 0
+        self._usual: Probe | None = None  # the small probe that was last answered
+        self._usual_spec = spec  # the spec for which that probe is right
+        self._answered_at = -1
+        self._unanswered: list[int] = []  # the ticks of the rounds since the last answer
+        self._next_route = 0
+        self._round_trip = 0.0
+        self._hold = 0
+        self._resume_at = 0
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a round of probes awaits its answer."""
+        return bool(self._unanswered)
+
+    @property
+    def is_about_to_fail(self) -> bool:
+        """Whether a burst is lost too, so that chance is an unlikely cause."""
+        return len(self._unanswered) >= _ROUNDS_TO_FAIL - 1
+
+    @property
+    def is_checking_sizes(self) -> bool:
+        """Whether a check of large packets is due or under way."""
+        return not self.is_failed and not (self._size_due and self.sizes.is_idle)
+
+    def set_spec(self, spec: PathSpec) -> None:
+        """Take new routes. Probes to a responder that has since left count for nothing."""
+        old, self.spec = self.spec, spec
+        if self.is_about_to_fail and not {*old.routes} <= {*spec.routes}:
+            del self._unanswered[:-1]
+
+    def start_round(self, tick: int) -> list[Probe]:
+        """Return the probes of a regular round."""
+        if self._unanswered or not self.spec.routes:
+            return []
+        if self.is_failed:
+            return self._try_next_routes(1)
+        self._unanswered.append(tick)
+        self._next_route = 0
+        if self._usual_spec is not self.spec:
+            self._review_usual_probe()
+        if (usual := self._usual) is None:
+            return [Probe(self.spec.routes[0], ProbeKind.ECHO)]
+        if tick < self._size_due:
+            return [usual]
+        return [usual, *self._check_sizes(usual, tick)]
+
+    def check_timeouts(self, tick: int) -> list[Probe]:
+        """Return a burst over other routes if a probe is overdue; fail after several."""
+        overdue = sum(tick - sent >= self._timeout for sent in self._unanswered)
+        if not self.spec.routes:
+            self._unanswered.clear()
+        elif overdue >= _ROUNDS_TO_FAIL:
+            self._fail(tick)
+        elif overdue:
+            self._unanswered.append(tick)
+            return self._try_next_routes(_ROUTES_PER_BURST)
+        return []
+
+    def on_answer(self, probe: Probe, sent: int, tick: int) -> None:
+        """Record the answer to a probe that was sent at the tick `sent`."""
+        if probe.size_bytes != SMALL_BYTES:
+            self.sizes.on_answer(probe.size_bytes)
+            if self.sizes.is_idle:
+                self._size_due = tick + _SIZE_CHECK_TICKS
+        elif sent > self._answered_at:  # a round's first answer is that of its best route
+            self._usual, self._answered_at = probe, sent
+            sample = min(tick - sent, _MAX_ROUND_TRIP_TICKS)
+            self._round_trip = max(sample, self._round_trip * _ROUND_TRIP_DECAY)
+            self.on_traffic(tick)
+
+    def on_traffic(self, tick: int) -> None:
+        """Record that the peer has answered a probe or a client."""
+        self.has_answered = True
+        self._unanswered.clear()
+        if self.is_failed:
+            self.is_failed = False
+            self._resume_at, self._size_due = tick + self._hold, 0
+
+    def resume_if_due(self, tick: int) -> None:
+        """End the withdrawal if the path has answered throughout its hold time."""
+        if not self.is_failed and not self._unanswered and tick >= self._resume_at:
+            self.withdrawn_at = None
+
+    def request_size_check(self) -> None:
+        """Check large packets in the next round."""
+        if self.sizes.is_idle:
+            self._size_due = 0
+
+    @property
+    def _timeout(self) -> int:
+        if not self._round_trip:
+            return _FIRST_TIMEOUT_TICKS
+        return 1 if self._round_trip <= 1 else ceil(self._round_trip) + 1
+
+    def _review_usual_probe(self) -> None:
+        """Start over if the usual route is gone, or there is a better one.
+
+        Routes are only listed for a path that has its turn, which keeps large clusters cheap.
+        """
+        old, routes = self._usual_spec.routes, self.spec.routes
+        if self._usual is not None and (self._usual.route not in routes or old[:1] != routes[:1]):
+            self._usual = None
+        self._usual_spec = self.spec
+
+    def _fail(self, tick: int) -> None:
+        is_flapping = self._hold and tick - self._resume_at < _STABLE_TICKS
+        self._hold = min(2 * self._hold, _MAX_HOLD_TICKS) if is_flapping else _MIN_HOLD_TICKS
+        self.is_failed = True
+        self._unanswered.clear()
+        self.sizes.abort()
+        if self.withdrawn_at is None:
+            self.withdrawn_at = tick
+
+    def _try_next_routes(self, count: int) -> list[Probe]:
+        routes, first = self.spec.routes, self._next_route
+        self._next_route += count
+        return [
+            Probe(routes[number % len(routes)], kind)
+            for number in range(first, first + count)
+            for kind in ProbeKind
+        ]
+
+    def _check_sizes(self, usual: Probe, tick: int) -> list[Probe]:
+        if self.sizes.full_bytes != usual.route.mtu:
+            self.sizes = SizeSearch(usual.route.mtu)
+        sizes = self.sizes.start_attempt()
+        self._size_due = tick + (self._timeout if sizes else _SIZE_CHECK_TICKS)
+        return [usual._replace(size_bytes=size) for size in sizes]

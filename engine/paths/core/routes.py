@@ -1,0 +1,141 @@
+"""Choose the paths to probe, and the members between which the probes travel.
+
+A *path* leads to another node, through plain or through encrypted tunnels. A *route* is one way to
+probe it: from the address of a local member to a *responder*, a member on the peer. A tunnel only
+carries frames between members that both nodes know. All nodes on a network know its tasks. A node
+knows the ingress sandboxes and gateways of others once it has a task there, and those of its
+*probe partners* always.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+from itertools import islice
+from typing import Final, NamedTuple
+
+from api.addresses import get_ip_version
+from api.types.gateway import gateway_id
+from api.types.overlay import Member, probe_partner_id
+
+# The oldest tasks: a peer whose daemon is away has not learned of newer ones.
+_MAX_SOURCE_TASKS: Final = 2
+
+
+class PathKey(NamedTuple):
+    """The peer's address for tunnels, and whether the tunnels are encrypted."""
+
+    address: str
+    is_encrypted: bool
+
+
+class Route(NamedTuple):
+    """The addresses of two members on a network, and the network's MTU."""
+
+    network_id: str
+    source: tuple[str, ...]
+    responder: tuple[str, ...]
+    mtu: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProbedNetwork:
+    """A network with tunnels on this node. `members` are in the order of their arrival."""
+
+    id: str
+    port: int
+    mtu: int
+    is_encrypted: bool
+    members: Mapping[str, Member]
+    target_ids: Collection[str]
+
+
+class _SharedNetwork(NamedTuple):
+    network: ProbedNetwork
+    peer_id: str
+    local_tasks: list[Member]
+    peer_targets: list[Member]
+
+
+@dataclass
+class PathSpec:
+    """A path to probe, with the networks that it serves."""
+
+    own_id: str
+    shared: list[_SharedNetwork] = field(default_factory=list)
+
+    @property
+    def node_id(self) -> str:
+        """The peer's id. A machine that has joined again has two for a while."""
+        return self.shared[-1].peer_id
+
+    @property
+    def is_in_use(self) -> bool:
+        """Whether this node may send connections to the peer."""
+        return any(shared.peer_targets for shared in self.shared)
+
+    @property
+    def port(self) -> int:
+        """The tunnels' UDP port."""
+        return self.shared[0].network.port
+
+    @property
+    def network_ids(self) -> tuple[str, ...]:
+        """The networks that both nodes are on."""
+        return tuple(sorted({shared.network.id for shared in self.shared}))
+
+    @cached_property
+    def routes(self) -> list[Route]:
+        """All routes, best first: the largest MTU, then Skep's own sandboxes before tasks."""
+        ranked = [ranked for shared in self.shared for ranked in self._list_routes(shared)]
+        return [route for _, route in sorted(ranked, key=lambda pair: pair[0])]
+
+    def _list_routes(self, shared: _SharedNetwork) -> Iterator[tuple[tuple[int, ...], Route]]:
+        network, members = shared.network, shared.network.members
+        source_ids = [self.own_id, *([gateway_id(self.own_id)] if shared.peer_targets else [])]
+        own_sandboxes = [members[id_] for id_ in source_ids if id_ in members]
+        peer_ids = shared.peer_id, probe_partner_id(shared.peer_id), gateway_id(shared.peer_id)
+        sandboxes = {members[id_].addresses: None for id_ in peer_ids if id_ in members}
+        responders = [*sandboxes, *(target.addresses for target in shared.peer_targets)]
+        for source_rank, source in enumerate([*own_sandboxes[:1], *shared.local_tasks]):
+            families = set(map(get_ip_version, source.addresses))
+            for rank, responder in enumerate(responders):
+                if not families.isdisjoint(map(get_ip_version, responder)):
+                    order = -network.mtu, responder not in sandboxes, rank + source_rank
+                    yield order, Route(network.id, source.addresses, responder, network.mtu)
+
+
+def list_paths(own_id: str, networks: Iterable[ProbedNetwork]) -> dict[PathKey, PathSpec]:
+    """Return the paths to the nodes with targets on these networks, and to the probe partners."""
+    paths: dict[PathKey, PathSpec] = {}
+    for network in networks:
+        local_tasks = list(islice(_iter_local_tasks(own_id, network), _MAX_SOURCE_TASKS))
+        for (node_id, address), targets in _group_targets_by_peer(own_id, network).items():
+            spec = paths.setdefault(PathKey(address, network.is_encrypted), PathSpec(own_id))
+            spec.shared.append(_SharedNetwork(network, node_id, local_tasks, targets))
+    return paths
+
+
+def _iter_local_tasks(own_id: str, network: ProbedNetwork) -> Iterator[Member]:
+    sandbox_ids = own_id, gateway_id(own_id)
+    for member in network.members.values():
+        if member.node_id == own_id and member.id not in sandbox_ids:
+            yield member
+
+
+def _group_targets_by_peer(
+    own_id: str, network: ProbedNetwork
+) -> dict[tuple[str, str], list[Member]]:
+    """Return the targets by node id and address. A probe partner may have none."""
+    peers: defaultdict[tuple[str, str], list[Member]] = defaultdict(list)
+    partner_suffix = probe_partner_id("")
+    for member in network.members.values():
+        if member.node_id == own_id or not member.node_address:
+            continue
+        if member.id in network.target_ids:
+            peers[member.node_id, member.node_address].append(member)
+        elif member.id.endswith(partner_suffix):
+            peers.setdefault((member.node_id, member.node_address), [])
+    return peers

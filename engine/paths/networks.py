@@ -1,0 +1,134 @@
+"""Keep sockets on the tunnels of the node's networks, and list the paths to probe."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+import structlog
+
+from api.errors import SkepError
+from engine.networks.record import NetworkRecord
+from engine.overlay.encryption import is_encrypted
+from engine.overlay.env import OverlayEnv
+from engine.overlay.namespace import get_network_state, list_overlay_networks
+from engine.overlay.state import NetworkState
+from engine.paths.core.frames import build_probe, parse_source_mac, parse_token
+from engine.paths.core.path import Probe
+from engine.paths.core.routes import PathKey, PathSpec, ProbedNetwork, list_paths
+from engine.paths.sockets import TunnelSockets
+
+log = structlog.get_logger(__name__)
+
+
+class _OpenNetwork(NamedTuple):
+    record: NetworkRecord
+    state: NetworkState
+    version: int
+    mtu: int
+
+
+class ProbedNetworks:
+    """The networks with tunnels and peers. A network whose sockets fail is not probed."""
+
+    def __init__(self, env: OverlayEnv, sockets: TunnelSockets) -> None:
+        self._env = env
+        self._sockets = sockets
+        self._networks: dict[str, _OpenNetwork] = {}
+        self._lost: set[str] = set()
+        self._errors: dict[str, str] = {}
+
+    @property
+    def member_count(self) -> int:
+        """The number of members on all networks, which determines the cost of `refresh`."""
+        return sum(len(network.state.members) for network in self._networks.values())
+
+    @property
+    def has_lost_tunnel(self) -> bool:
+        """Whether a probe could not be sent, because its tunnel is gone."""
+        return bool(self._lost)
+
+    async def refresh(self) -> dict[PathKey, PathSpec] | None:
+        """Open and close sockets as needed; return the paths if any network has changed."""
+        env, sockets = self._env, self._sockets
+        records = {
+            record.id: record
+            for record in list_overlay_networks(env)
+            if (state := get_network_state(env, record)).is_open and state.peers.has_nodes
+        }
+        mtus = {
+            id_: sockets.read_mtu(id_, _list_vnis(records[id_]))
+            for id_ in (sockets.network_ids & records.keys()) - self._lost
+        }
+        self._lost.clear()
+        await sockets.close(id_ for id_ in sockets.network_ids if not mtus.get(id_))
+        self._errors = {id_: error for id_, error in self._errors.items() if id_ in records}
+        for id_ in records.keys() - sockets.network_ids:
+            mtus[id_] = await self._open(records[id_])
+        networks = {
+            id_: _OpenNetwork(record, state, state.version, min(record.mtu, mtus[id_]))
+            for id_, record in records.items()
+            if mtus[id_] and (state := env.state.find(id_)) is not None
+        }
+        if networks == self._networks:
+            return None
+        self._networks = networks
+        return list_paths(env.state.node_id, map(_describe, networks.values()))
+
+    def send(self, probes: Iterable[tuple[int, Probe]]) -> None:
+        """Send probes with their tokens."""
+        for token, (route, kind, size_bytes) in probes:
+            vni = self._find_vni(route.network_id, route.responder[0])
+            frame = build_probe(route, kind, size_bytes, token)
+            if vni and not self._sockets.send(route.network_id, vni, frame):
+                self._lost.add(route.network_id)
+
+    def receive(self) -> tuple[Iterable[int], set[PathKey]]:
+        """Return the tokens of the answers, and the paths over which clients got answers."""
+        answers, samples = self._sockets.receive()
+        senders = {(network_id, parse_source_mac(frame)) for network_id, frame in samples}
+        return map(parse_token, answers), set(self._find_paths(senders))
+
+    def _find_vni(self, network_id: str, address: str) -> int | None:
+        if (network := self._networks.get(network_id)) is None:
+            return None
+        first, *others = network.state.tunnels
+        return network.state.peers.find_vni(address) if others else first.vni
+
+    def _find_paths(self, senders: Iterable[tuple[str, str]]) -> Iterator[PathKey]:
+        for network_id, mac in senders:
+            network = self._networks.get(network_id)
+            if network is not None and (address := network.state.peers.find_node(mac)):
+                yield PathKey(address, is_encrypted(network.record))
+
+    async def _open(self, record: NetworkRecord) -> int:
+        """Open a network's sockets, and return its tunnels' MTU; 0 after a failure."""
+        try:
+            await self._sockets.open(
+                record.id, self._env.namespaces.path(record.id), _list_vnis(record)
+            )
+        except SkepError as error:
+            if self._errors.get(record.id) != error.message:
+                log.warning("paths.not_probed", network=record.name, error=error.message)
+            self._errors[record.id] = error.message
+            return 0
+        self._errors.pop(record.id, None)
+        return self._sockets.read_mtu(record.id, _list_vnis(record))
+
+
+def _list_vnis(record: NetworkRecord) -> list[int]:
+    assert record.overlay is not None
+    return [tunnel.vni for tunnel in record.overlay.tunnels]
+
+
+def _describe(network: _OpenNetwork) -> ProbedNetwork:
+    record, state = network.record, network.state
+    assert record.overlay is not None
+    return ProbedNetwork(
+        id=record.id,
+        port=record.overlay.port,
+        mtu=network.mtu,
+        is_encrypted=is_encrypted(record),
+        members=state.members,
+        target_ids={id_ for service in state.services.values() for id_ in service.targets},
+    )

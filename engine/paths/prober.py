@@ -1,0 +1,208 @@
+"""Probe the paths to other nodes, withdraw the targets behind failed paths, and report them.
+
+It needs no manager: only the members and services that the node already has.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Awaitable, Callable
+
+import structlog
+
+from api.types.node_health import BrokenPath, PathFault
+from engine.core.overlay.overlay import default_mtu
+from engine.overlay.env import OverlayEnv
+from engine.paths.core.monitor import PathMonitor
+from engine.paths.core.path import TICK_S, Path
+from engine.paths.core.routes import PathKey
+from engine.paths.machines import is_machine_up
+from engine.paths.networks import ProbedNetworks
+from engine.paths.sockets import TunnelSockets
+from engine.paths.withdraw import TargetWithdrawal
+from process.clock import Clock
+from process.notifier import Notifier
+from process.tasks import wait_first
+
+log = structlog.get_logger(__name__)
+
+# Listing the paths takes longer with more members, so it happens less often.
+_MEMBERS_PER_REFRESH_TICK = 200
+_REFRESH_TICKS = 20
+_RETRY_S = 2.0
+_MACHINES_PER_CHECK = 16
+_MACHINE_CHECK_S = 2.0
+# Established connections outlast a shorter cut.
+_GIVE_UP_TICKS = 300
+_GIVE_UP_INTERVAL_S = 5.0
+_PROBE_NOW_TIMEOUT_S = 8.0
+
+
+async def run_prober(env: OverlayEnv, clock: Clock) -> None:
+    """Probe until cancelled. After an unexpected error, restore all targets and start again."""
+    while True:
+        sockets = TunnelSockets()
+        prober = Prober(env, ProbedNetworks(env, sockets), clock, is_machine_up)
+        try:
+            await prober.run()
+        except Exception:
+            log.exception("paths.prober_failed")
+        finally:
+            await sockets.close_all()
+        await clock.sleep(_RETRY_S)
+
+
+class Prober:
+    """Runs the probes, and applies their results in tasks of their own, which delay no probe."""
+
+    def __init__(
+        self,
+        env: OverlayEnv,
+        networks: ProbedNetworks,
+        clock: Clock,
+        check_machine: Callable[[str], Awaitable[bool]],
+    ) -> None:
+        self._env = env
+        self._networks = networks
+        self._clock = clock
+        self._check_machine = check_machine
+        self._monitor = PathMonitor(secrets.randbits(32))
+        self._withdrawal = TargetWithdrawal(env)
+        self._withdrawn: frozenset[PathKey] = frozenset()
+        self._machines: dict[PathKey, bool] = {}  # whether each is up, oldest check first
+        self._refreshed_at = -_REFRESH_TICKS
+        self._refresh_ticks = 0
+        self._must_apply = asyncio.Event()
+        self._ticked = Notifier()
+        self._has_failures = Notifier()
+
+    async def run(self) -> None:
+        """Probe until cancelled. It starts with no target withdrawn."""
+        self._must_apply.set()
+        self._env.state.probe_paths = self._probe_now
+        try:
+            await wait_first(
+                self._probe(), self._apply(), self._check_machines(), self._give_up_connections()
+            )
+        finally:
+            self._env.state.probe_paths = None
+
+    async def _probe(self) -> None:
+        monitor, networks, ticks = self._monitor, self._networks, 0
+        while True:
+            if self._is_refresh_due():
+                await self._refresh()
+            networks.send(monitor.advance(ticks, *networks.receive()))
+            self._publish()
+            if monitor or self._env.state.has_peers:
+                ticks = monitor.ticks_to_sleep
+                await self._clock.sleep(ticks * TICK_S)
+            else:
+                await self._env.state.changed.wait()
+                ticks = _REFRESH_TICKS
+
+    def _is_refresh_due(self) -> bool:
+        age = self._monitor.tick - self._refreshed_at
+        if self._env.state.changed.is_set():
+            return age >= self._refresh_ticks or self._monitor.is_about_to_withdraw
+        return age >= _REFRESH_TICKS or self._networks.has_lost_tunnel
+
+    async def _refresh(self) -> None:
+        self._env.state.changed.clear()
+        self._refreshed_at = self._monitor.tick
+        if (paths := await self._networks.refresh()) is not None:
+            self._monitor.set_paths(paths)
+            self._refresh_ticks = self._networks.member_count // _MEMBERS_PER_REFRESH_TICK
+            if self._withdrawn:
+                self._must_apply.set()  # a new network starts with all targets
+
+    def _publish(self) -> None:
+        """Pass on the monitor's results."""
+        state, withdrawn = self._env.state, self._monitor.withdrawn
+        if withdrawn != self._withdrawn:
+            for key in withdrawn - self._withdrawn:
+                log.warning("path.failed", address=key.address, is_encrypted=key.is_encrypted)
+            for key in self._withdrawn - withdrawn:
+                log.info("path.cleared", address=key.address, is_encrypted=key.is_encrypted)
+                self._machines.pop(key, None)
+            self._withdrawn = withdrawn
+            self._must_apply.set()
+            self._has_failures.notify()
+        broken = sorted(self._monitor.list_broken(), key=lambda path: path.key)
+        reports = tuple(filter(None, map(self._describe, broken)))
+        if reports != state.broken_paths:
+            state.broken_paths = reports
+            state.broken_paths_changed.notify()
+        self._ticked.notify()
+
+    def _describe(self, path: Path) -> BrokenPath | None:
+        """Return a path's report; None until its machine has been checked."""
+        key, mtu_bytes = path.key, 0
+        if not self._monitor.is_long_withdrawn(path):
+            fault = PathFault.LOSES_LARGE_PACKETS
+            overhead_bytes = -default_mtu(key.address, is_encrypted=key.is_encrypted, link_mtu=0)
+            mtu_bytes = path.sizes.limit_bytes + overhead_bytes
+        elif key in self._machines or not path.is_failed:
+            fault = PathFault.BLOCKED if self._machines.get(key) else PathFault.SILENT
+        else:
+            return None
+        return BrokenPath(
+            node_id=path.spec.node_id,
+            address=key.address,
+            fault=fault,
+            port=path.spec.port,
+            is_encrypted=key.is_encrypted,
+            network_ids=path.spec.network_ids,
+            mtu_bytes=mtu_bytes,
+        )
+
+    async def _apply(self) -> None:
+        while True:
+            await self._must_apply.wait()
+            self._must_apply.clear()
+            await self._withdrawal.apply(self._withdrawn)
+            if self._withdrawal.has_failed:
+                await wait_first(self._clock.sleep(_RETRY_S), self._must_apply.wait())
+                self._must_apply.set()
+
+    async def _check_machines(self) -> None:
+        """Tell silent machines from blocked tunnels, a few at a time."""
+        while True:
+            await self._has_failures.wait_for(lambda: bool(self._withdrawn))
+            failed = {path.key: path for path in self._monitor.list_failed()}
+            keys = [*failed.keys() - self._machines.keys(), *filter(failed.get, self._machines)]
+            paths = [failed[key] for key in keys[:_MACHINES_PER_CHECK]]
+            results = await asyncio.gather(*(self._check_machine(p.key.address) for p in paths))
+            # If the machine has only just returned, its tunnel answers within this time too.
+            await self._clock.sleep(_MACHINE_CHECK_S / 2)
+            for path, is_up in zip(paths, results, strict=True):
+                if path.is_failed and path.key in self._withdrawn:
+                    self._machines.pop(path.key, None)
+                    self._machines[path.key] = is_up
+            if all(path.key in self._machines for path in self._monitor.list_failed()):
+                await self._clock.sleep(_MACHINE_CHECK_S / 2)
+
+    async def _give_up_connections(self) -> None:
+        while True:
+            await self._has_failures.wait_for(lambda: bool(self._withdrawn))
+            await self._clock.sleep(_GIVE_UP_INTERVAL_S)
+            before = self._monitor.tick - _GIVE_UP_TICKS
+            failed = self._monitor.list_failed()
+            if paths := [path.key for path in failed if (path.withdrawn_at or 0) <= before]:
+                await self._withdrawal.give_up_connections(paths)
+
+    async def _probe_now(self) -> None:
+        if not self._env.state.has_peers:
+            return
+        self._monitor.request_checks()
+
+        def is_done() -> bool:
+            reported = len(self._env.state.broken_paths) == len(self._monitor.list_broken())
+            return reported and self._monitor.is_settled
+
+        async def wait_until_done() -> None:
+            await self._ticked.wait()
+            await self._ticked.wait_for(is_done)
+
+        await wait_first(wait_until_done(), self._clock.sleep(_PROBE_NOW_TIMEOUT_S))

@@ -1,0 +1,171 @@
+"""Packet sockets on the VXLAN devices of overlay networks, which send probes and read answers.
+
+A probe enters the tunnel as a container's frame would, so it meets the same forwarding entries,
+encryption and firewalls.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import fcntl
+import select
+import socket
+import struct
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from engine.adapters.network.host_links import translate_errors
+from engine.adapters.network.netns import enter_network
+from engine.adapters.own_thread import run_in_new_thread
+from engine.paths.core.socket_filters import INSTRUCTION, build_answer_filter, build_traffic_filter
+from process.tasks import finish_in_thread
+
+_ETH_P_ALL = 0x0003
+_SOL_PACKET, _PACKET_IGNORE_OUTGOING = 263, 23
+_SO_ATTACH_FILTER, _SO_SNDBUFFORCE, _SO_RCVBUFFORCE = 26, 32, 33
+_SIOCGIFMTU = 0x8921
+_IFREQ = struct.Struct("16si20x")
+_PROBE_BUFFER_BYTES = 2 << 20
+# The kernel drops the traffic that does not fit, so a sample has a fixed cost.
+_TRAFFIC_BUFFER_BYTES = 32 << 10
+_MAX_ANSWERS_PER_READ, _MAX_SAMPLES_PER_READ = 2048, 128
+_FRAME_BYTES = 128
+_DEVICE_GONE_ERRNOS = {errno.ENXIO, errno.ENODEV, errno.ENETDOWN}
+
+
+@dataclass(frozen=True, slots=True)
+class _Tunnel:
+    network_id: str
+    vni: int
+    probes: socket.socket
+    traffic: socket.socket
+
+
+class TunnelSockets:
+    """The sockets of all probed networks. No method but `open` and `close` waits."""
+
+    def __init__(self) -> None:
+        self._networks: dict[str, dict[int, _Tunnel]] = {}
+        self._by_descriptor: dict[int, _Tunnel] = {}
+        self._epoll = select.epoll()
+
+    @property
+    def network_ids(self) -> set[str]:
+        """The networks with open sockets."""
+        return set(self._networks)
+
+    async def open(self, network_id: str, namespace: str, vnis: Sequence[int]) -> None:
+        """Open the sockets of a network's tunnels. Errors: Internal."""
+        tunnels = await run_in_new_thread(
+            lambda: _open_tunnels(network_id, Path(namespace), vnis), _close_tunnels
+        )
+        self._networks[network_id] = {tunnel.vni: tunnel for tunnel in tunnels}
+        for tunnel in tunnels:
+            for opened in (tunnel.probes, tunnel.traffic):
+                self._by_descriptor[opened.fileno()] = tunnel
+                self._epoll.register(opened, select.EPOLLIN)
+
+    async def close(self, network_ids: Iterable[str]) -> None:
+        """Close the sockets of these networks."""
+        tunnels = [tunnel for id_ in network_ids for tunnel in self._networks.pop(id_).values()]
+        for tunnel in tunnels:
+            for opened in (tunnel.probes, tunnel.traffic):
+                del self._by_descriptor[opened.fileno()]
+                self._epoll.unregister(opened)
+        if tunnels:
+            await finish_in_thread(_close_tunnels, tunnels)  # each waits for an RCU grace period
+
+    async def close_all(self) -> None:
+        """Release everything."""
+        await self.close(self.network_ids)
+        self._epoll.close()
+
+    def read_mtu(self, network_id: str, vnis: Sequence[int]) -> int:
+        """Return the smallest MTU of a network's tunnels; 0 if the sockets must be opened again."""
+        tunnels = self._networks[network_id]
+        if tunnels.keys() != set(vnis):
+            return 0
+        try:
+            return min(_read_mtu(tunnel.probes) for tunnel in tunnels.values())
+        except OSError:
+            return 0
+
+    def send(self, network_id: str, vni: int, frame: bytes) -> bool:
+        """Send a frame; return False if the tunnel is gone. Other errors count as packet loss."""
+        try:
+            self._networks[network_id][vni].probes.send(frame)
+        except OSError as error:
+            return error.errno not in _DEVICE_GONE_ERRNOS
+        return True
+
+    def receive(self) -> tuple[list[bytes], list[tuple[str, bytes]]]:
+        """Return the answers to probes, and samples of traffic with their network."""
+        answers: list[bytes] = []
+        samples: list[tuple[str, bytes]] = []
+        for descriptor, _ in self._epoll.poll(0):
+            tunnel = self._by_descriptor[descriptor]
+            if descriptor == tunnel.probes.fileno():
+                answers += _drain(tunnel.probes, _MAX_ANSWERS_PER_READ)
+            else:
+                frames = _drain(tunnel.traffic, _MAX_SAMPLES_PER_READ)
+                samples += ((tunnel.network_id, frame) for frame in frames)
+        return answers, samples
+
+
+def _open_tunnels(network_id: str, namespace: Path, vnis: Sequence[int]) -> list[_Tunnel]:
+    with translate_errors("open the sockets that probe other nodes"), ExitStack() as undo:
+        enter_network(namespace)
+        tunnels = [
+            _Tunnel(
+                network_id,
+                vni,
+                _open_socket(undo, vni, build_answer_filter(), _PROBE_BUFFER_BYTES),
+                _open_socket(undo, vni, build_traffic_filter(), _TRAFFIC_BUFFER_BYTES),
+            )
+            for vni in vnis
+        ]
+        undo.pop_all()
+    return tunnels
+
+
+def _open_socket(undo: ExitStack, vni: int, program: bytes, buffer_bytes: int) -> socket.socket:
+    opened = undo.enter_context(
+        socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK)
+    )
+    instructions = ctypes.create_string_buffer(program)
+    description = struct.pack(
+        "HP", len(program) // INSTRUCTION.size, ctypes.addressof(instructions)
+    )
+    opened.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, description)
+    with suppress(OSError):  # since Linux 4.20; it saves a copy of each outgoing packet
+        opened.setsockopt(_SOL_PACKET, _PACKET_IGNORE_OUTGOING, 1)
+    # A probe to a dead machine stays charged to the socket for as long as it waits for ARP.
+    for forced, limited in (_SO_RCVBUFFORCE, socket.SO_RCVBUF), (_SO_SNDBUFFORCE, socket.SO_SNDBUF):
+        try:
+            opened.setsockopt(socket.SOL_SOCKET, forced, buffer_bytes)
+        except PermissionError:
+            opened.setsockopt(socket.SOL_SOCKET, limited, buffer_bytes)
+    # A bridge takes its ports' frames before any socket for a single protocol sees them.
+    opened.bind((f"vx{vni}", _ETH_P_ALL))
+    return opened
+
+
+def _close_tunnels(tunnels: list[_Tunnel]) -> None:
+    for tunnel in tunnels:
+        tunnel.probes.close()
+        tunnel.traffic.close()
+
+
+def _read_mtu(bound: socket.socket) -> int:
+    name = bound.getsockname()[0]  # empty once the device is deleted
+    mtu: int = _IFREQ.unpack(fcntl.ioctl(bound, _SIOCGIFMTU, _IFREQ.pack(name.encode(), 0)))[1]
+    return mtu
+
+
+def _drain(opened: socket.socket, limit: int) -> Iterator[bytes]:
+    with suppress(OSError):
+        for _ in range(limit):
+            yield opened.recv(_FRAME_BYTES)

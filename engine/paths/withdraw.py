@@ -1,0 +1,80 @@
+"""Withdraw the targets behind failed paths from all load balancing, and restore them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import structlog
+
+from api.errors import SkepError
+from engine.networks.record import NetworkRecord
+from engine.overlay.encryption import is_encrypted
+from engine.overlay.env import OverlayEnv
+from engine.overlay.flows import delete_stuck_flows, move_flows
+from engine.overlay.ingress import set_published_services
+from engine.overlay.namespace import get_network_state, list_overlay_networks
+from engine.overlay.networks import set_unreachable_nodes
+from engine.paths.core.routes import PathKey
+
+log = structlog.get_logger(__name__)
+
+
+class TargetWithdrawal:
+    """Applies the results of probes to the services of all networks."""
+
+    def __init__(self, env: OverlayEnv) -> None:
+        self._env = env
+        self._unpublished: dict[str, set[str]] = {}  # services whose ports failed to change
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether a part of the last change must be applied again."""
+        return bool(self._unpublished)
+
+    async def apply(self, paths: Collection[PathKey]) -> None:
+        """Stop sending new connections over these paths, and resume on all others."""
+        env = self._env
+        changed: dict[str, set[str]] = {}
+        unpublished, self._unpublished = self._unpublished, {}
+        async with env.state.update_lock:
+            for network in list_overlay_networks(env):
+                addresses = _select_addresses(network, paths)
+                service_ids = await set_unreachable_nodes(env, network, addresses)
+                if service_ids := service_ids | unpublished.get(network.id, set()):
+                    changed[network.id] = service_ids
+                    if network.is_ingress:
+                        await self._publish(network, service_ids)
+        for network_id, service_ids in changed.items():
+            if env.state.gateway is not None:
+                await env.state.gateway.refresh_routes(network_id, service_ids)
+        # Flows move last: until the tables have changed, they could return to the same target.
+        for network_id in changed:
+            if (net_state := env.state.find(network_id)) is not None:
+                await move_flows(env, network_id, net_state.list_withdrawn_addresses())
+
+    async def give_up_connections(self, paths: Collection[PathKey]) -> None:
+        """Let the established connections over these paths fail, if they wait for an answer."""
+        for network in list_overlay_networks(self._env):
+            nodes = _select_addresses(network, paths)
+            addresses = get_network_state(self._env, network).list_withdrawn_addresses(nodes)
+            await delete_stuck_flows(self._env, network.id, addresses)
+
+    async def _publish(self, network: NetworkRecord, service_ids: set[str]) -> None:
+        net_state = get_network_state(self._env, network)
+        # The ports may belong to a newer ingress network.
+        services = {
+            id_: service
+            for id_ in service_ids & self._env.state.published.keys()
+            if (service := net_state.get_usable_service(id_)) is not None
+        }
+        try:
+            if services:
+                await set_published_services(self._env, network.id, services)
+        except SkepError as error:
+            log.warning("paths.ports_not_changed", error=error.message)
+            self._env.state.host_mesh = self._env.state.sandbox_mesh = None
+            self._unpublished[network.id] = service_ids
+
+
+def _select_addresses(network: NetworkRecord, paths: Collection[PathKey]) -> frozenset[str]:
+    return frozenset(path.address for path in paths if path.is_encrypted == is_encrypted(network))
