@@ -28,6 +28,7 @@ from agent.adapters.engine_overlay import EngineOverlay
 from agent.adapters.engine_volumes import list_named_volumes
 from agent.adapters.interfaces import list_interfaces
 from agent.adapters.limited_sockets import LimitedSockets
+from agent.adapters.relay_client import GrpcRelays
 from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsTaskFiles
 from agent.core.node_state import SavedNodeState
@@ -146,6 +147,7 @@ def new_node(
                 partial(open_channel, open_session_channel),
                 partial(open_channel, open_upload_channel),
             ),
+            relays=GrpcRelays(),
             clock=clock,
             random=random,
             describe=partial(_describe_with_volumes, describe, volumes),

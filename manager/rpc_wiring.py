@@ -10,6 +10,8 @@ from manager.cluster.env import ClusterEnv
 from manager.consensus.consensus import Consensus
 from manager.identity.rpc import IdentityService
 from manager.leader.services import CurrentLeaderServices
+from manager.relay.cut_off import get_node_name
+from manager.relay.rpc import RelayService
 from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_forwarded
 from manager.rpc.ca import CAService
@@ -62,6 +64,9 @@ def create_grpc_services(
         ),
         "skep.v1.Tunnel": TunnelService(
             tunnels, leader.create_getter(lambda term: term.node_broker)
+        ),
+        "skep.v1.Relay": RelayService(
+            env.node_id, consensus, status.leader, partial(get_node_name, store)
         ),
         "skep.v1.CA": CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
         "skep.v1.Access": AccessService(leader.create_getter(lambda term: term.access_feed)),

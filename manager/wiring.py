@@ -42,6 +42,7 @@ from manager.lifecycle.process import ReadyNotice, run_process
 from manager.overload.heartbeat_repeater import HeartbeatRepeater
 from manager.overload.monitor import LoadMonitor
 from manager.ports.issuer import Issuer
+from manager.relay.cut_off import CutOffExplainer
 from manager.routes import cluster, networks, nodes, services, swarm, tasks
 from manager.routes.app import ManagerHttpApi
 from manager.rpc_wiring import create_grpc_services
@@ -363,6 +364,7 @@ def _create_app(
 ) -> ManagerHttpApi:
     app = ManagerHttpApi(manager_env.leadership, client, manager_env.store, access.control, load)
     app.state.enforcer = access.enforcer
+    app.add_forwarder(lambda inner: CutOffExplainer(inner, manager_env))
     app.add_forwarder(
         lambda inner: TunnelForwarder(inner, tunnels, cluster_env.store.view, access.control)
     )

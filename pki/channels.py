@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from pki.certificates import MANAGER_NAME
 from transport.core.messages import MESSAGE_LIMIT_BYTES
+from transport.core.metadata import RELAYED_USER_AGENT
 
 if TYPE_CHECKING:
     import grpc.aio
@@ -16,6 +17,8 @@ SESSION_PING_INTERVAL_S = 60
 """Longer than a large cluster's heartbeat period: heartbeats find a dead host as pings do."""
 # A manager needs seconds for the handshakes of a thousand nodes, and an aborted one is wasted work.
 CONNECT_TIMEOUT_S = 5
+RELAYED_SCHEME = "unix-abstract:"
+"""The start of an address that leads to the leader through a follower."""
 
 _SESSION_OPTIONS = (
     ("grpc.keepalive_time_ms", SESSION_PING_INTERVAL_S * 1000),
@@ -72,6 +75,8 @@ def open_channel(
         credentials.roots, credentials.key, credentials.chain
     )
     options = list(dict((*_CLIENT_OPTIONS, *overrides)).items())
+    if address.startswith(RELAYED_SCHEME):
+        options.append(("grpc.primary_user_agent", RELAYED_USER_AGENT))
     return grpc.aio.secure_channel(address, channel_credentials, options=options)
 
 

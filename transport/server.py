@@ -32,6 +32,7 @@ from transport.core.http2 import Http2Connection
 from transport.core.messages import pack_message
 from transport.core.metadata import (
     OK_TRAILERS,
+    RELAYED_USER_AGENT,
     RESPONSE_HEADERS,
     encode_error_trailers,
     parse_timeout,
@@ -139,7 +140,10 @@ class RpcServer:
 
 
 class ServerConnection(Connection["ServerCall"]):
-    """A client's connection. `authorize` may keep its findings about the client in `peer`."""
+    """A client's connection. `authorize` may keep its findings about the client in `peer`.
+
+    `peer_host` is the client's address; "" if it is unknown, as behind a relay.
+    """
 
     __slots__ = ("peer", "peer_host", "server")
 
@@ -150,6 +154,12 @@ class ServerConnection(Connection["ServerCall"]):
         with suppress(OSError):  # the first read notices a connection that was reset
             self.peer_host = tls_socket.getpeername()[0].removeprefix("::ffff:")
         super().__init__(tls_socket, Http2Connection(self._accept_call))
+
+    def note_user_agent(self, user_agent: str) -> None:
+        """Notice a client behind a relay. The socket leads to the relay, which watches its link."""
+        if user_agent.startswith(RELAYED_USER_AGENT):
+            self.peer_host = ""
+            self.http2.may_peer_stall = True
 
     def get_ping_interval_s(self) -> float:
         """Return an interval that limits the rate of pings over all connections."""
@@ -239,6 +249,8 @@ class ServerCall(Call):
     def _start(self) -> None:
         """Run the handler, unless its one request has yet to arrive."""
         server = self.connection.server
+        if self.id == 1 and self.headers:
+            self.connection.note_user_agent(self.headers.get("user-agent", ""))
         if (entry := server.handlers.get(self.path)) is None:
             raise Unsupported(f"the manager has no method {self.path[:100]!r}")
         self._method, handler, needs_task = entry

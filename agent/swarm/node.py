@@ -32,8 +32,10 @@ from agent.ports.dispatcher import (
 from agent.ports.manager_process import ManagerArguments, ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.ports.random_source import RandomSource
+from agent.ports.relay import Relays
 from agent.stats.sampler import UsageSampler
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
+from agent.swarm.detour import Detour
 from agent.swarm.role import RoleReconciler, StartupFuture
 from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.supervisor import Supervisor
@@ -70,6 +72,7 @@ class NodeEnv:
     certificates: Certificates
     launcher: ManagerLauncher
     dispatchers: DispatcherClientFactory
+    relays: Relays
     clock: Clock
     random: RandomSource
     describe: Callable[[], Awaitable[NodeDescription]]
@@ -93,6 +96,8 @@ class SwarmNode:
         self.state = state
         self._changed = Notifier()
         self._supervisor = Supervisor(env.launcher, env.clock, env.random, self._changed.notify)
+        self._detour = Detour(env.relays, env.clock)
+        env.health.add_problem_source("the link to the leader", self._detour.list_problems)
         self._tunnels = TunnelDialer(self._serve_tunnel)
         self._task: asyncio.Task[None] | None = None
         self._session: ManagerSession | None = None
@@ -357,6 +362,7 @@ class SwarmNode:
                 before_heartbeat=self._env.usage.schedule,
                 dial_address=self._resolve_dial_address,
                 is_own_manager=self.is_own_manager,
+                detour=self._detour,
             ),
             peers,
         )
@@ -385,7 +391,8 @@ class SwarmNode:
         return reply.period_s
 
     async def _serve_tunnel(self, address: str) -> None:
-        await self._env.serve_tunnel(self._resolve_dial_address(address), self._get_credentials())
+        dial_address = self._resolve_dial_address(self._detour.resolve(address))
+        await self._env.serve_tunnel(dial_address, self._get_credentials())
 
     async def _follow_events(self) -> None:
         while True:
@@ -465,7 +472,8 @@ class SwarmNode:
         return local_address(self.state.listen)
 
     def _list_dial_addresses(self) -> list[str]:
-        return [self._resolve_dial_address(address) for address in self._list_manager_addresses()]
+        addresses = map(self._detour.resolve, self._list_manager_addresses())
+        return [self._resolve_dial_address(address) for address in addresses]
 
     def _list_join_addresses(self) -> list[str]:
         others = [

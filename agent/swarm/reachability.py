@@ -21,8 +21,9 @@ _HEAD_START_S = 0.2
 class Unreachable(Unavailable):
     """None of the managers accepts a connection."""
 
-    def __init__(self, address: str, reason: str) -> None:
-        super().__init__(f"failed to connect to {address}: {reason}")
+    def __init__(self, address: str, reason: str = "") -> None:
+        super().__init__(f"failed to connect to {address}: {reason or 'no answer'}")
+        self.is_silent = not reason
 
 
 async def find_reachable(
@@ -46,7 +47,7 @@ async def find_reachable(
                 break
     finally:
         await cancel(*attempts)
-    raise Unreachable(addresses[0], reasons.get(addresses[0], "no answer"))
+    raise Unreachable(addresses[0], reasons.get(addresses[0], ""))
 
 
 async def _wait_for_accepted(

@@ -1,7 +1,8 @@
 """A node's session with the managers: registration with the leader, heartbeats, reconnection.
 
 The session follows the leader. A follower redirects the agent to the leader; if a manager does not
-respond, the agent tries another. Session messages are passed to the node.
+respond, the agent tries another. If only the leader is out of reach, the follower relays the
+connection. Session messages are passed to the node.
 
 A new session costs the leader far more than a heartbeat. So the agent waits for a leader that is
 only slow, and leaves it when another manager knows of a new one.
@@ -14,6 +15,7 @@ import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any, Never
 
 import structlog
@@ -30,9 +32,11 @@ from agent.ports.dispatcher import (
     SessionRequest,
 )
 from agent.ports.random_source import RandomSource
+from agent.swarm.detour import Detour
 from agent.swarm.reachability import Unreachable, find_reachable
 from agent.swarm.standby import StandbyConnection
 from api.errors import Forbidden, NotFound, Overloaded, SkepError, Unauthenticated, Unavailable
+from api.swarm_errors import NoLeader
 from process.backoff import Backoff
 from process.clock import Clock
 from process.tasks import wait_first
@@ -90,6 +94,7 @@ class SessionEnv:
     before_heartbeat:     receives the seconds until a heartbeat is sent.
     dial_address:         returns the address to dial for a manager's advertised address.
     is_own_manager:       returns whether this node's own manager has an address.
+    detour:               leads around a broken link to the leader.
     """
 
     dispatchers: DispatcherClientFactory
@@ -109,6 +114,7 @@ class SessionEnv:
     before_heartbeat: Callable[[float], None] = lambda _delay_s: None
     dial_address: Callable[[str], str] = str  # by default, the address is unchanged
     is_own_manager: Callable[[str], bool] = lambda _address: False
+    detour: Detour | None = None
 
 
 class RemovedFromSwarm(Forbidden):
@@ -129,6 +135,9 @@ class ManagerSession:
         self.peers = peers
         self._session_id = ""
         self._failures = 0
+        self._tried: list[str] = []
+        self._failed_leader = ""  # its next session goes through a follower
+        self._is_relayed = False
         self._reconnect_window_s = self._heartbeat_s = 0.0
         self._lost_s = self._logged_s = -math.inf
         self._successor_address = ""
@@ -180,55 +189,109 @@ class ManagerSession:
             await self._follow_leader()
         finally:
             await self._standby.close()
+            if self._env.detour is not None:
+                await self._env.detour.close()
 
     async def _follow_leader(self) -> None:
-        leader_address = ""
+        leader_address = referrer = ""  # the follower that has just named the leader
         redirects = 0
-        tried: list[str] = []
         while True:
-            address = leader_address or self.peers.choose(self._env.random(), tried)
+            address = leader_address or self.peers.choose(self._env.random(), self._tried)
             is_presumed_leader, leader_address = bool(leader_address), ""
-            is_redirected = is_presumed_leader and redirects > 0
             if address is None:
                 await self._back_off()
                 continue
             started_s = self._env.clock.now_s()
             try:
-                try:
-                    skipped = self.peers.addresses if is_redirected else tried[-1:]
-                    address = await self._find_reachable(address, skipped)
-                finally:
-                    # Remember all managers but one, so that a dead one is not tried twice in a row.
-                    tried = [*tried, address][-max(len(self.peers.entries) - 1, 1) :]
-                redirect = await self._connect(address)
+                if referrer:
+                    redirect = await self._connect_to_leader(address, referrer)
+                else:
+                    address = await self._find_reachable(address)
+                    redirect = await self._connect(address)
             except SkepError as error:
                 self._record_failure(address, error)
                 if self._has_lost_session:
                     leader_address = self._successor_address
                 elif is_presumed_leader and self._may_be_crowded(started_s):
                     leader_address = address
-                redirects = 0
+                redirects, referrer = 0, ""
                 await self._back_off(_classify(error), self._env.clock.now_s() - started_s)
                 continue
             if redirect is None:
                 # The session is restarted on purpose; the same manager is still the leader.
                 leader_address, redirects = address, 0
+                referrer = referrer if self._is_relayed else ""
             elif redirect.address and redirects < _MAX_REDIRECTS:
+                self._remember_attempt(address)
                 self.peers = self.peers.with_address(redirect.node_id, redirect.address)
-                leader_address, redirects = redirect.address, redirects + 1
+                leader_address, referrer, redirects = redirect.address, address, redirects + 1
             else:
-                redirects = 0
+                self._remember_attempt(address)
+                redirects, referrer = 0, ""
                 self._failures += 1
                 await self._back_off()
 
-    async def _find_reachable(self, address: str, skipped: Sequence[str]) -> str:
+    def _remember_attempt(self, address: str) -> None:
+        """Remember all managers but one, so that a dead one is never tried twice in a row."""
+        self._tried = [*self._tried, address][-max(len(self.peers.entries) - 1, 1) :]
+
+    async def _connect_to_leader(self, address: str, referrer: str) -> LeaderRedirect | None:
+        """Run a session with the leader: directly, or else through the follower that named it.
+
+        A leader that refuses the connection has probably just ended, so only the next attempt asks
+        for a relay. Errors: as `_connect`.
+        """
+        detour = self._env.detour
+        if detour is None or any(map(self._env.is_own_manager, (address, referrer))):
+            self._is_relayed = False
+            await self._find_reachable(address, may_change=False)
+            return await self._connect(address)
+        has_failed, self._failed_leader = self._failed_leader == address, ""
+        self._is_relayed = False
+        if not has_failed:
+            try:
+                await self._find_reachable(address, may_change=False)
+                return await self._connect(address)
+            except Unavailable as error:
+                if not (isinstance(error, Unreachable) and error.is_silent):
+                    self._failed_leader = address if self._may_be_broken_link(error) else ""
+                    raise
+        async with detour.open(referrer, address, self._env.credentials()):
+            self._is_relayed = True
+            return await self._connect(address)
+
+    def _may_be_broken_link(self, error: Unavailable) -> bool:
+        """Return whether a failure may be the link's; handshakes in a large cluster are slow."""
+        if isinstance(error, Unreachable):
+            return True
+        has_answered = self._has_lost_session or isinstance(error, NoLeader)
+        return not has_answered and not self._reconnect_window_s
+
+    async def _is_directly_reachable(self, address: str) -> bool:
+        try:
+            await self._find_reachable(address, may_change=False)
+        except Unreachable:
+            return False
+        client = self._open_client(address, self._env.credentials())
+        try:
+            return await self._ask_for_leader(client, address) is not None
+        finally:
+            await client.close()
+
+    async def _find_reachable(self, address: str, *, may_change: bool = True) -> str:
         """Return this address if it accepts connections, or else that of another manager.
 
         Errors:  Unreachable.
         """
         if self._standby.has(address):
             return address
-        others = [other for other in self.peers.addresses if other not in {address, *skipped}]
+        skipped = {address, *self._tried[-1:]}
+        # The node's own manager always accepts, and may be cut off together with the node.
+        others = [
+            other
+            for other in self.peers.addresses
+            if may_change and other not in skipped and not self._env.is_own_manager(other)
+        ]
         return await find_reachable([address, *others], self._check_port, self._env.clock)
 
     async def _check_port(self, address: str) -> None:
@@ -244,6 +307,9 @@ class ManagerSession:
         is_turn_of_follower = self._failures % _FAILURES_PER_DETOUR == 0
         return has_timed_out and self._reconnect_window_s > 0 and not is_turn_of_follower
 
+    def _resolve(self, address: str) -> str:
+        return address if self._env.detour is None else self._env.detour.resolve(address)
+
     def _open_client(self, address: str, credentials: Credentials) -> DispatcherClient:
         return self._env.dispatchers.connect(self._env.dial_address(address), credentials)
 
@@ -255,7 +321,7 @@ class ManagerSession:
         Errors:  SkepError if the session failed.
         """
         credentials = self._env.credentials()
-        dispatcher = self._standby.take(address, credentials)
+        dispatcher = self._standby.take(self._resolve(address), credentials)
         try:
             return await self._run_session(dispatcher, address, credentials)
         finally:
@@ -270,7 +336,7 @@ class ManagerSession:
         if isinstance(first_message, LeaderRedirect):
             return first_message
         response_s = self._env.clock.now_s() - started_s
-        self._failures = 0
+        self._failures, self._failed_leader = 0, ""
         self._session_id = first_message.session_id
         self.peers = self.peers.observe(address, succeeded=True)
         log.info("session.registered", manager=address, session_id=first_message.session_id)
@@ -284,6 +350,7 @@ class ManagerSession:
                 self._wait_for_reloaded_description(request),
                 self._env.credentials_changed(credentials),
                 self._keep_standby(credentials),
+                self._wait_for_direct_link(address),
                 *self._env.session_loops(dispatcher, first_message.session_id),
             )
         finally:
@@ -391,6 +458,15 @@ class ManagerSession:
                 if leader is not None and leader.address not in {"", address}:
                     return leader
 
+    async def _wait_for_direct_link(self, address: str) -> None:
+        """Return when a relayed session can do without its follower."""
+        if self._env.detour is None or self._resolve(address) == address:
+            await asyncio.Event().wait()
+        else:
+            await self._env.detour.wait_until_needless(
+                partial(self._is_directly_reachable, address), self._reconnect_window_s
+            )
+
     async def _keep_standby(self, credentials: Credentials) -> Never:
         """Connect to the likely next leader of a large cluster, once the other nodes are back."""
         delay_s = _RETURN_WINDOWS * self._reconnect_window_s or _STANDBY_CHECK_INTERVAL_S
@@ -432,6 +508,7 @@ class ManagerSession:
 
     def _record_failure(self, address: str, error: SkepError) -> None:
         self._failures += 1
+        self._remember_attempt(address)
         self.peers = self.peers.observe(address, succeeded=False)
         now_s = self._env.clock.now_s()
         if self._failures <= _LOGGED_FAILURES or now_s - self._logged_s >= _LOG_INTERVAL_S:

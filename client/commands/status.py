@@ -45,7 +45,9 @@ def _show_status(args: argparse.Namespace) -> int:
 
 def _format_overview(overview: Overview) -> Iterator[str]:
     yield f"Nodes: {overview.Nodes}. Services: {overview.Services}."
-    if overview.IsStale:
+    if any(problem.Reason == "leader-unreachable" for problem in overview.Problems):
+        yield colored("This manager does not reach the leader, so the rest may be stale.", "red")
+    elif overview.IsStale:
         yield colored("There is no leader, so the rest may be stale.", "red")
     counts = overview.Counts
     yield from _format_section(

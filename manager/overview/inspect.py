@@ -16,6 +16,7 @@ from manager.cluster.manager_env import ManagerEnv
 from manager.cluster.status import get_cluster_status
 from manager.overview.core.cluster import Voter
 from manager.overview.core.overview import Observations, build_overview
+from manager.relay.cut_off import explain_cut_off
 from manager.summaries.index_cache import TaskIndexCache
 from manager.trust.admission import list_mirrors
 
@@ -33,8 +34,10 @@ async def inspect_cluster(
     monitor, health = env.rollout_monitor(), env.health()
     policy = get_access_policy(env.store.view())
     providers = [] if policy is None else policy.Providers
+    has_leader = status.HasQuorum and not is_stale
     observed = Observations(
-        has_leader=status.HasQuorum and not is_stale,
+        has_leader=has_leader,
+        cut_off_message="" if has_leader else await explain_cut_off(manager),
         voters=[Voter(m.Hostname or m.NodeID, m.IsReachable) for m in status.Members if m.IsVoter],
         overload_lags_s={
             m.Hostname or m.NodeID: m.LagSeconds for m in status.Members if m.IsOverloaded

@@ -35,6 +35,7 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Logs/Publish": _NODES,
     "/skep.v1.Tunnel/OrderDial": _MANAGERS,
     "/skep.v1.Tunnel/Connect": _NODES,
+    "/skep.v1.Relay/Connect": _NODES,
     "/skep.v1.Overlay/Watch": _NODES,
     "/skep.v1.Overlay/Confirm": _NODES,
     "/skep.v1.Overlay/Report": _NODES,

@@ -15,6 +15,9 @@ from api.errors import InvalidArgument, SkepError
 from protos.errors import from_status, to_status_code, to_status_details, to_trailing_metadata
 from transport.core.header_blocks import Headers, encode_block
 
+RELAYED_USER_AGENT: Final = "skep-relayed"
+"""Starts the user agent of a client whose connection passes a follower's relay."""
+
 _CODES: Final = (
     "OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND",
     "ALREADY_EXISTS", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION", "ABORTED",

@@ -31,14 +31,18 @@ class Voter(Struct, frozen=True):
     is_reachable: bool
 
 
-def check_quorum(voters: Sequence[Voter], *, has_leader: bool) -> Iterator[Finding]:
+def check_quorum(
+    voters: Sequence[Voter], cut_off_message: str = "", *, has_leader: bool
+) -> Iterator[Finding]:
     """Report a missing leader, and managers that do not respond."""
     missing = [voter.name for voter in voters if not voter.is_reachable]
     reachable, quorum = len(voters) - len(missing), len(voters) // 2 + 1
     counts = f"{reachable} of {len(voters)} managers respond, and a quorum is {quorum}"
     counts += f"; unreachable: {join_names(missing)}" if missing else ""
     command = "skep cluster status"
-    if not has_leader or reachable < quorum:
+    if cut_off_message:
+        yield _CLUSTER.report(Level.ERROR, "leader-unreachable", cut_off_message, command)
+    elif not has_leader or reachable < quorum:
         yield _CLUSTER.report(Level.ERROR, "no-leader", f"no leader: {counts}", command)
     elif missing and reachable == quorum:
         message = f"one more failure loses the quorum: {counts}"

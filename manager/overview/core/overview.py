@@ -50,6 +50,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     """The facts that are not in the store. `gateway_reports` is None except on the leader."""
 
     has_leader: bool
+    cut_off_message: str = ""
     voters: Sequence[Voter]
     overload_lags_s: Mapping[str, float] = {}
     autoscalers: Sequence[AutoscalerStatus] = ()
@@ -81,7 +82,9 @@ def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
 
 
 def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[Finding]:
-    yield from check_quorum(observed.voters, has_leader=observed.has_leader)
+    yield from check_quorum(
+        observed.voters, observed.cut_off_message, has_leader=observed.has_leader
+    )
     yield from check_overload(observed.overload_lags_s)
     yield from check_evictions(view)
     yield from check_versions(view)

@@ -25,6 +25,7 @@ from tests.fakes.manager_api import FakeManagerClient
 from tests.fakes.manager_process import FakeLauncher
 from tests.fakes.node_file import FakeNodeFile
 from tests.fakes.overlay_plane import idle_overlays
+from tests.fakes.relays import FakeRelays
 from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
 
 SELF = "10.0.0.9:2377"
@@ -84,6 +85,7 @@ class SwarmHarness:
                 file=self.file,
                 certificates=self.certificates,
                 launcher=self.launcher,
+                relays=FakeRelays(),
                 dispatchers=FakeDispatchers(dict.fromkeys((SELF, LOCAL, REMOTE), self.leader)),
                 clock=FakeClock(),
                 random=lambda: 0.0,

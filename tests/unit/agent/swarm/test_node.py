@@ -27,6 +27,7 @@ from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_messag
 from tests.fakes.manager_process import FakeLauncher
 from tests.fakes.node_file import FakeNodeFile
 from tests.fakes.overlay_plane import idle_overlays
+from tests.fakes.relays import FakeRelays
 from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
 from tests.unit.agent.waiting import until
 
@@ -57,6 +58,7 @@ class NodeHarness:
                 file=self.file,
                 certificates=certificates,
                 launcher=self.launcher,
+                relays=FakeRelays(),
                 dispatchers=FakeDispatchers({REMOTE: self.leader, "10.0.0.9:2377": self.leader}),
                 clock=self.clock,
                 random=lambda: 0.0,

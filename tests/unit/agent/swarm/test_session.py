@@ -10,6 +10,7 @@ import pytest
 
 from agent.core.peers import ManagerPeers
 from agent.ports.dispatcher import LeaderRedirect, SessionMessage, SessionRequest
+from agent.swarm.detour import Detour
 from agent.swarm.session import ManagerSession, SessionEnv
 from api.errors import NotFound, Overloaded, SkepError, Unavailable
 from api.types.nodes import NodeDescription
@@ -17,6 +18,7 @@ from pki.channels import Credentials
 from process.notifier import Notifier
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_message
+from tests.fakes.relays import FakeRelays
 from tests.unit.agent.waiting import until
 
 ONE, TWO = "10.0.0.1:2377", "10.0.0.2:2377"
@@ -26,7 +28,7 @@ BOTH = (("m1", ONE), ("m2", TWO))
 class SessionHarness:
     """A session with fakes; randomness is 0 by default, so the first peer is tried first."""
 
-    def __init__(self) -> None:
+    def __init__(self, relays: FakeRelays | None = None) -> None:
         self.managers = {ONE: FakeManager(), TWO: FakeManager()}
         self.dispatchers = FakeDispatchers(dict(self.managers))
         self.clock = FakeClock()
@@ -37,6 +39,8 @@ class SessionHarness:
         self.received: list[SessionMessage] = []
         self.losses: list[SkepError] = []
         self.heartbeat_delays_s: list[float] = []
+        self.detour = relays and Detour(relays, self.clock)
+        self.own_address = ""
         env = SessionEnv(
             dispatchers=self.dispatchers,
             clock=self.clock,
@@ -47,6 +51,8 @@ class SessionHarness:
             on_message=self._on_message,
             on_session_lost=self.losses.append,
             before_heartbeat=self.heartbeat_delays_s.append,
+            is_own_manager=lambda address: address == self.own_address,
+            detour=self.detour,
         )
         self.session = ManagerSession(env, ManagerPeers().with_managers(BOTH))
 

@@ -1,0 +1,38 @@
+"""Interface to the managers' relay, which carries a node's connections to the leader."""
+
+from __future__ import annotations
+
+from contextlib import AbstractAsyncContextManager
+from typing import TYPE_CHECKING, Protocol
+
+from msgspec import Struct
+
+if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
+    from pki.channels import Credentials
+
+
+class RelayRoute(Struct, frozen=True, kw_only=True):
+    """A way to the leader. Connections to `dial_address` arrive at `leader_address`."""
+
+    dial_address: str
+    leader_address: str
+    node_name: str
+    relay_name: str
+    leader_name: str
+
+
+class Relays(Protocol):
+    """Opens routes through followers."""
+
+    def open(
+        self, relay_address: str, leader_address: str, credentials: Credentials
+    ) -> AbstractAsyncContextManager[RelayRoute]:
+        """Offer a route while the block runs. Its connections outlast the block.
+
+        Errors:  SkepError if the manager does not relay; Unsupported from one before 0.4.0.
+        """
+        ...
+
+    async def close(self) -> None:
+        """Close all relayed connections."""
+        ...

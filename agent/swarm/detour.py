@@ -1,0 +1,95 @@
+"""The node's way to the leader through a follower, while the direct link is broken."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from typing import TYPE_CHECKING
+
+import structlog
+
+from agent.core.addresses import split_host_port
+from agent.ports.relay import RelayRoute, Relays
+from api.errors import SkepError, Unavailable, Unsupported
+from api.types.node_health import NodeProblem
+from process.clock import Clock
+
+if TYPE_CHECKING:
+    from pki.channels import Credentials
+
+log = structlog.get_logger(__name__)
+
+_CHECK_INTERVAL_S = 1.5
+# A link that flaps should not take the session back.
+_CHECKS_TO_RETURN = 3
+
+
+class NoDetour(Unavailable):
+    """The node reaches the leader neither directly nor through the follower that named it."""
+
+    def __init__(self, leader_address: str, relay_address: str, error: SkepError) -> None:
+        is_old = isinstance(error, Unsupported)
+        reason = "it runs a release before 0.4.0" if is_old else error.message
+        super().__init__(
+            f"failed to connect to the leader at {leader_address}, and the manager at "
+            f"{relay_address} does not relay: {reason}"
+        )
+
+
+class Detour:
+    """Holds the route of the present session, if it has one."""
+
+    def __init__(self, relays: Relays, clock: Clock) -> None:
+        self._relays = relays
+        self._clock = clock
+        self._route: RelayRoute | None = None
+
+    @asynccontextmanager
+    async def open(
+        self, relay_address: str, leader_address: str, credentials: Credentials
+    ) -> AsyncIterator[None]:
+        """Lead new connections to the leader through a follower in the block. Errors: NoDetour."""
+        async with AsyncExitStack() as stack:
+            try:
+                self._route = await stack.enter_async_context(
+                    self._relays.open(relay_address, leader_address, credentials)
+                )
+            except SkepError as error:
+                raise NoDetour(leader_address, relay_address, error) from error
+            log.warning("session.relayed", leader=leader_address, through=relay_address)
+            try:
+                yield
+            finally:
+                self._route = None
+
+    async def close(self) -> None:
+        """Close the connections that have outlasted their route, such as a tunnel."""
+        await self._relays.close()
+
+    def resolve(self, address: str) -> str:
+        """Return the address to dial for a manager."""
+        route = self._route
+        return route.dial_address if route and route.leader_address == address else address
+
+    async def wait_until_needless(
+        self, is_leader_reachable: Callable[[], Awaitable[bool]], spread_s: float
+    ) -> None:
+        """Return when the direct link has worked for some checks in a row."""
+        successes = 0
+        while successes < _CHECKS_TO_RETURN:
+            await self._clock.sleep(_CHECK_INTERVAL_S + spread_s)
+            successes = successes + 1 if await is_leader_reachable() else 0
+        log.info("session.direct_again")
+
+    def list_problems(self) -> list[NodeProblem]:
+        """Return the warning about the broken link, while the node goes around it."""
+        if (route := self._route) is None:
+            return []
+        host, port = split_host_port(route.leader_address, 0)
+        node, leader = route.node_name, route.leader_name
+        message = (
+            f"{node} cannot reach the leader {leader} at {host}, TCP port {port}, and keeps its "
+            f"session through {route.relay_name}: allow that port from {node} to {leader}, and "
+            "check the routes in both directions"
+        )
+        return [NodeProblem(reason="leader-relayed", message=message, is_error=False)]

@@ -1,0 +1,96 @@
+"""Tell a manager without a leader from a cluster without one."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from api.access.principal import PrincipalKind
+from api.cluster_errors import rpc_text
+from api.errors import Unavailable
+from api.http.principals import get_principal
+from api.swarm_errors import NoLeader
+from manager.cluster.manager_env import ManagerEnv
+from manager.core.member import RaftMember
+from manager.store.replicated_store import ReplicatedStore
+
+# With the wait for a leader, the client has its error within five seconds.
+_ASK_TIMEOUT_S: Final = 0.7
+_WITHOUT_NAMES: Final = (
+    "this manager is cut off from the leader: use another manager for now; `skep status` names "
+    "the broken link"
+)
+
+
+class CutOffFromLeader(Unavailable):
+    """Other managers have a leader that this one does not reach."""
+
+    def __init__(self, explanation: str) -> None:
+        super().__init__(rpc_text("Unknown", explanation))
+
+
+class CutOffExplainer:
+    """ASGI middleware that replaces NoLeader if the cluster has a leader after all."""
+
+    def __init__(self, app: ASGIApp, env: ManagerEnv) -> None:
+        self._app = app
+        self._env = env
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request."""
+        try:
+            await self._app(scope, receive, send)
+        except NoLeader as error:
+            if explanation := await explain_cut_off(self._env):
+                # The access check has not run, so a remote client learns no names or addresses.
+                is_local = get_principal(scope).kind is PrincipalKind.UNIX_USER
+                raise CutOffFromLeader(explanation if is_local else _WITHOUT_NAMES) from error
+            raise
+
+
+async def explain_cut_off(env: ManagerEnv) -> str:
+    """Ask the other managers for their leader; return "" unless this one is cut off from it."""
+    local = env.statuses.local_status()
+    others = {
+        member.raft_id: member
+        for member in env.members.list_local()
+        if member.raft_id != local.raft_id
+    }
+    leader_ids: dict[int, int] = {}
+
+    async def ask(member: RaftMember) -> None:
+        with suppress(Unavailable, TimeoutError):
+            async with asyncio.timeout(_ASK_TIMEOUT_S):
+                status = await env.statuses.remote_status(member.address)
+            if status.term >= local.term:
+                leader_ids[member.raft_id] = status.leader
+
+    await asyncio.gather(*map(ask, others.values()))
+    for witness_id, leader_id in leader_ids.items():
+        if leader_id in others and witness_id != leader_id:
+            leader = others[leader_id]
+            if leader_id in leader_ids and env.leadership.leader_address == leader.address:
+                return ""  # the election has just ended
+            return _describe(env, local.node_id, leader, others[witness_id])
+    return ""
+
+
+def _describe(env: ManagerEnv, node_id: str, leader: RaftMember, witness: RaftMember) -> str:
+    own_name, leader_name, witness_name = (
+        get_node_name(env.store, member_id)
+        for member_id in (node_id, leader.node_id, witness.node_id)
+    )
+    return (
+        f"the manager {own_name} is cut off from the leader {leader_name} ({leader.address}), "
+        f"which {witness_name} still follows: use that manager for now, and allow the managers' "
+        f"TCP port between {own_name} and {leader_name} in both directions"
+    )
+
+
+def get_node_name(store: ReplicatedStore, node_id: str) -> str:
+    """Return a node's host name, or its id if this manager does not know it."""
+    node = store.view().nodes.get(node_id)
+    return node_id if node is None else node.display_name

@@ -1,0 +1,141 @@
+"""The Relay gRPC service: a follower copies bytes between a node and the leader."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Final
+
+import structlog
+from google.protobuf.message import DecodeError
+
+from api.errors import SkepError, Unavailable
+from manager.core.dispatcher.session_info import WeightedPeer
+from manager.ports.leadership import Leadership
+from manager.rpc.auth import caller
+from process.tasks import cancel, wait_first
+from protos.skep.v1.relay_pb2 import RelayRequest, RelayResponse
+from transport.connection import describe_os_error
+from transport.dial import open_tcp_socket
+from transport.server import ServerCall
+
+log = structlog.get_logger(__name__)
+
+# A node needs one stream for its session, one for its tunnel, and one for each followed log.
+MAX_STREAMS_PER_NODE: Final = 32
+MAX_STREAMS: Final = 1024
+_CONNECT_TIMEOUT_S: Final = 2.0
+_KEEPALIVE_S: Final = 1.0
+# Small, so that messages arrive steadily on a slow link: the node takes them as signs of life.
+_CHUNK_BYTES: Final = 16 << 10
+
+
+class NotRelayed(Unavailable):
+    """A manager cannot carry a connection to the leader."""
+
+
+class RelayService:
+    """Runs on every manager; only a follower relays.
+
+    get_node_name:  returns the name of the node with an id.
+    """
+
+    def __init__(
+        self,
+        node_id: str,
+        leadership: Leadership,
+        get_leader: Callable[[], WeightedPeer | None],
+        get_node_name: Callable[[str], str],
+    ) -> None:
+        self._node_id = node_id
+        self._leadership = leadership
+        self._get_leader = get_leader
+        self._get_node_name = get_node_name
+        self._stream_counts: Counter[str] = Counter()
+
+    async def Connect(
+        self, requests: AsyncIterator[RelayRequest], context: ServerCall
+    ) -> AsyncIterator[RelayResponse]:
+        """Carry one connection of the caller to the leader. Errors: NotRelayed."""
+        node_id = caller().node_id
+        with self._count_stream(node_id):
+            leader, leader_socket = await self._connect_to_leader()
+            upload = asyncio.create_task(self._upload(requests, leader.address, leader_socket))
+            try:
+                log.info("relay.opened", node_id=node_id, leader=leader.address)
+                yield RelayResponse(
+                    node_name=self._get_node_name(node_id),
+                    relay_name=self._get_node_name(self._node_id),
+                    leader_name=self._get_node_name(leader.node_id),
+                    leader_address=leader.address,
+                )
+                while (data := await _receive(leader_socket)) is not None:
+                    yield RelayResponse(data=data)
+            finally:
+                try:
+                    await cancel(upload)
+                finally:
+                    leader_socket.close()
+
+    @contextmanager
+    def _count_stream(self, node_id: str) -> Iterator[None]:
+        if self._stream_counts[node_id] >= MAX_STREAMS_PER_NODE:
+            raise NotRelayed(f"it relays {MAX_STREAMS_PER_NODE} connections of this node already")
+        if self._stream_counts.total() >= MAX_STREAMS:
+            raise NotRelayed(f"it relays {MAX_STREAMS} connections already")
+        self._stream_counts[node_id] += 1
+        try:
+            yield
+        finally:
+            self._stream_counts -= Counter([node_id])
+
+    async def _connect_to_leader(self) -> tuple[WeightedPeer, socket.socket]:
+        leader = self._get_leader()
+        if leader is None or leader.node_id == self._node_id:
+            raise NotRelayed("it follows no leader")
+        try:
+            async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+                return leader, await open_tcp_socket(leader.address)
+        except TimeoutError as error:
+            raise NotRelayed("it gets no answer from the leader") from error
+        except OSError as error:
+            raise NotRelayed(f"it cannot reach the leader: {describe_os_error(error)}") from error
+
+    async def _upload(
+        self, requests: AsyncIterator[RelayRequest], address: str, leader_socket: socket.socket
+    ) -> None:
+        """Send the node's bytes until they end or the leader changes; then end the download too."""
+        with suppress(OSError, DecodeError, SkepError):
+            try:
+                await wait_first(
+                    _send(requests, leader_socket), self._leadership.wait_leader_lost(address)
+                )
+            finally:
+                leader_socket.shutdown(socket.SHUT_RDWR)
+
+
+async def _send(requests: AsyncIterator[RelayRequest], leader_socket: socket.socket) -> None:
+    async for request in requests:
+        await asyncio.get_running_loop().sock_sendall(leader_socket, request.data)
+
+
+async def _receive(leader_socket: socket.socket) -> bytes | None:
+    """Return the leader's next bytes; b"" after a second without any, and None at their end."""
+    loop = asyncio.get_running_loop()
+    readable = asyncio.Event()
+    # A `sock_recv` that times out could lose bytes that it has just read.
+    loop.add_reader(leader_socket.fileno(), readable.set)
+    try:
+        async with asyncio.timeout(_KEEPALIVE_S):
+            await readable.wait()
+        return leader_socket.recv(_CHUNK_BYTES) or None
+    except BlockingIOError:
+        return b""
+    except OSError as error:
+        # The kernel's time-out has a number, unlike that of asyncio.
+        return b"" if error.errno is None else None
+    finally:
+        loop.remove_reader(leader_socket.fileno())
