@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
+.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -60,6 +60,12 @@ test-long: test-environment ## run the property tests with fresh seeds and FACTO
 
 test-soak: test-environment ## run the tests that take minutes each: Debian 13, a large build, the gateway in an upgrade
 	@$(WITH_DOCKER) SKEP_SOAK=1 $(BIN)/pytest $(SPREAD) -m soak $(TESTS)
+
+test-chaos: test-environment ## run an application under seeded faults; MINUTES=20 SEED=1 FAULTS=all|no-restarts|NAME,...
+	@packaging/system_packages.sh chaos
+	@packaging/client_programs.sh faketime
+	@$(WITH_DOCKER) SKEP_SOAK=1 SKEP_CHAOS_MINUTES=$(or $(MINUTES),20) SKEP_TEST_SEED=$(or $(SEED),1) \
+		SKEP_CHAOS_FAULTS=$(or $(FAULTS),all) $(BIN)/pytest -q -s tests/chaos
 
 test-keycloak: environment ## log in to a real Keycloak, which it installs with Maven
 	@packaging/client_programs.sh keycloak

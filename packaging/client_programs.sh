@@ -105,6 +105,13 @@ install_oidc() { # npm's oidc-provider
     ln -s "$(command -v node)" env/bin/node
 }
 
+install_faketime() { # for `make test-chaos`; with Debian 12's build, Python's time.sleep fails
+    SOURCES=1 "$top/../../packaging/take_packages.sh" trixie "$PWD/source" faketime ||
+        fail "cannot download Debian's source of faketime; this needs apt-get and dpkg."
+    make -s -C source/faketime/src libfaketimeMT.so.1
+    install -D source/faketime/src/libfaketimeMT.so.1 env/lib/libfaketime.so
+}
+
 install_keycloak() { # for `make test-keycloak`
     need_maven
     mvn -q -B dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:26.4.0:tar.gz -DoutputDirectory=.

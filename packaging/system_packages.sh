@@ -4,6 +4,7 @@
 #   system_packages.sh cluster   also for `make cluster`
 #   system_packages.sh test      also for the tests; a missing one is only reported
 #   system_packages.sh bench     also for the benchmarks
+#   system_packages.sh chaos     also for `make test-chaos`
 #   system_packages.sh dashboard only for building and linting the dashboard
 # Installs through apt as root; otherwise prints which packages to install.
 set -euo pipefail
@@ -41,6 +42,10 @@ else
     need haproxy has_server haproxy
     if [ "$purpose" != run ]; then need slirp4netns has slirp4netns; fi
     if [ "$purpose" = cluster ]; then need openssl has openssl; fi
+fi
+if [ "$purpose" = chaos ]; then
+    need gcc has cc
+    need libc6-dev test -e /usr/include/time.h
 fi
 if [ "$purpose" = bench ]; then
     need wrk has wrk

@@ -14,7 +14,7 @@ LEFT_OUT_FILE = Path(__file__).parents[2] / "build/left-out"
 
 _ALLOWED = (
     # Other targets run these tests.
-    r".*make (test-(soak|clients|keycloak|vm)|helm-(lint|test))\b.*",
+    r".*make (test-(soak|chaos|clients|keycloak|vm)|helm-(lint|test))\b.*",
     "needs VM_LSM=selinux",
     # The machine lacks something that no package installs.
     "this kernel has IPsec ESP",

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from tests.integration.application.customer import Customer, describe_photo
 from tests.integration.application.images import push_databases, push_shop
-from tests.integration.application.machines import run_machines
+from tests.integration.application.machines import Machine, run_machines
 from tests.integration.cluster.lan_registry import run_lan_registry
 from tests.integration.cluster.services import running_tasks
 from tests.integration.node.node import TIMEOUT_SCALE, wait_until
@@ -86,7 +86,12 @@ class Deployment:
         wait_until(is_served, f"version {version} to take orders", 120)
 
     def check_data(self):
-        """Check that no acknowledged order is lost, and that no volume has a second copy."""
+        """Check the customer's orders: none is lost, and none has failed without an excuse."""
+        self.check_orders(self.customer.acknowledged.copy())
+        assert self.customer.failures == []
+
+    def check_orders(self, numbers):
+        """Check that these orders are whole, and that no volume has a second copy."""
         copies = {
             (machine.hostname, volume["Name"])
             for machine in self.machines
@@ -96,7 +101,7 @@ class Deployment:
         assert copies == self._first_copies
         assert len(copies) == 3, copies
 
-        photos = {f"{n}|{describe_photo(n)}" for n in self.customer.acknowledged.copy()}
+        photos = {f"{n}|{describe_photo(n)}" for n in numbers}
         wait_until(
             lambda: photos <= set(self.query("select number, shipped from orders")),
             "all orders to ship",
@@ -104,15 +109,14 @@ class Deployment:
         )
         uploads = self.run("docker exec shop_web.1 sh -c 'cd /uploads && grep -H . *'")
         assert photos <= set(uploads.replace(":", "|").splitlines())
-        assert self.customer.failures == []
 
 
 @contextmanager
-def prepare_deployment():
+def prepare_deployment(machine_class=Machine):
     """Yield the project, its images in a registry, and a cluster that does not run it yet."""
     with (
         tempfile.TemporaryDirectory(prefix="laptop-") as folder,
-        run_machines(Path(folder)) as machines,
+        run_machines(Path(folder), machine_class) as machines,
         run_lan_registry(machines) as registry,
     ):
         laptop = Path(folder)

@@ -34,9 +34,9 @@ class Machine(Host):
 
 
 @contextmanager
-def run_machines(laptop):
+def run_machines(laptop, machine_class=Machine):
     """Yield a swarm of three managers, none of which sees the folder `laptop`."""
-    with hosts_on_a_lan(3, Machine) as machines:
+    with hosts_on_a_lan(3, machine_class) as machines:
         for machine in machines:
             others = [str(other.root) for other in machines if other is not machine]
             machine.hidden = (str(laptop), "/srv", *others)

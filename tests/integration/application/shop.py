@@ -22,7 +22,10 @@ def query(sql):
     with open("/run/secrets/database_url") as secret:
         url = secret.read().strip()
     command = ["psql", "-XAtqw", "-v", "ON_ERROR_STOP=1", url, "-c", sql]
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    try:
+        result = subprocess.run(command, capture_output=True, text=True, timeout=20, check=False)
+    except subprocess.TimeoutExpired:
+        raise OSError("the database does not answer") from None
     if result.returncode != 0:
         raise OSError(result.stderr.strip())
     return result.stdout

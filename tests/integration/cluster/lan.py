@@ -145,6 +145,15 @@ class Lan:
                 stack.enter_context(shaped_link(self.namespace(number), "eth0", shape))
             yield
 
+    def replace_host(self, number: int) -> None:
+        """Give a host without processes a fresh namespace, as after a reboot. It is unplugged."""
+        mac = run("ip", "-n", self.namespace(number), "-br", "link", "show", "eth0").split()[2]
+        self._in_switch("ip", "link", "del", f"port{number}")
+        run("ip", "netns", "del", self.namespace(number))
+        self._add_host(number)
+        self.unplug(number)
+        run("ip", "-n", self.namespace(number), "link", "set", "eth0", "address", mac)
+
     @property
     def _switch(self) -> str:
         return f"skep-{self.name}-lan"

@@ -1,0 +1,189 @@
+"""The faults. Each is a context manager: it begins on entry, and is healed on exit."""
+
+import os
+import signal
+from collections.abc import Callable
+from contextlib import contextmanager
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from tests.integration.cluster.lan import kill_all, read_cmdline
+from tests.integration.cluster.shaping import LinkShape
+
+
+class Harm(Enum):
+    """The requests that a fault may fail."""
+
+    NONE = auto()
+    AT_THE_NODE = auto()
+    """Those that enter at the node or need its tasks. Other nodes' gateways use other replicas."""
+    BETWEEN_TWO_NODES = auto()
+
+
+@dataclass(frozen=True)
+class Fault:
+    """`cause(machine, others, chance)` is the context manager.
+
+    finding:        what `skep status` must say about the node, as a regular expression, if the
+                    fault lasts; "" if it need not say anything while all requests succeed.
+    keeps_tasks_s:  for how many seconds of the fault no task may be replaced.
+    restarts:       whether it ends a daemon or a manager.
+    """
+
+    cause: Callable
+    harm: Harm
+    finding: str = ""
+    keeps_tasks_s: float = 10
+    restarts: bool = False
+
+
+_FOREVER = float("inf")
+_ABSENT = "down|unreachable|disconnected|no session"
+
+
+@contextmanager
+def _kill_daemon(machine, _others, _chance):
+    machine.crash()
+    yield
+    machine.start()
+
+
+@contextmanager
+def _kill_all_daemons(machine, others, _chance):
+    for each in (machine, *others):
+        each.crash()
+    for each in (machine, *others):
+        each.start()
+    yield
+
+
+@contextmanager
+def _kill_manager(machine, _others, _chance):
+    machine.kill_manager()
+    yield
+
+
+@contextmanager
+def _stop_daemon(machine, _others, _chance):
+    machine.freeze()
+    yield
+    machine.thaw()
+
+
+@contextmanager
+def _stop_manager(machine, _others, _chance):
+    pid = machine.manager_pid()
+    os.kill(pid, signal.SIGSTOP)
+    yield
+    os.kill(pid, signal.SIGCONT)
+
+
+def _list_programs(machine, name):
+    pids = machine.network.processes(machine.number)
+    return sorted(pid for pid in pids if read_cmdline(pid).partition(b"\0")[0].endswith(name))
+
+
+@contextmanager
+def _kill_gateway(machine, _others, _chance):
+    pids = _list_programs(machine, b"haproxy")
+    assert pids, "no HAProxy runs"
+    kill_all(pids)
+    yield
+
+
+@contextmanager
+def _kill_monitor(machine, _others, chance):
+    monitors = _list_programs(machine, b"conmon")
+    kill_all(chance.sample(monitors, min(1, len(monitors))))
+    yield
+
+
+@contextmanager
+def _cut_power(machine, _others, _chance):
+    machine.power_off()
+    yield
+    machine.power_on()
+
+
+@contextmanager
+def _partition(machine, _others, _chance):
+    machine.network.partition(machine.number)
+    yield
+    machine.network.heal()
+
+
+@contextmanager
+def _cut_one_way(machine, others, chance):
+    sides = [[machine.number], [other.number for other in others]]
+    chance.shuffle(sides)
+    machine.network.cut(*sides[0], to=sides[1])
+    yield
+    machine.network.heal()
+
+
+@contextmanager
+def _cut_one_link(machine, others, chance):
+    other = chance.choice(others)
+    machine.network.cut(machine.number, to=[other.number])
+    machine.network.cut(other.number, to=[machine.number])
+    yield
+    machine.network.heal()
+
+
+@contextmanager
+def _flush_firewall(machine, _others, _chance):
+    machine.run("nft", "flush", "ruleset")
+    yield
+
+
+def _block(ports):
+    """Return a fault in which the machine's own firewall drops packets."""
+
+    @contextmanager
+    def block(machine, _others, _chance):
+        chain = "chain input { type filter hook input priority 0; iifname eth0 %s drop; }"
+        machine.run("nft", f"table inet site {{ {chain % ports}; }}")
+        yield
+        machine.run("nft", "delete", "table", "inet", "site")
+
+    return block
+
+
+def _shape_link(machine, _others, _chance):
+    shape = LinkShape(rate_bps=5_000_000, delay_s=0.15, loss=0.01)
+    return machine.network.shaped(machine.number, shape=shape)
+
+
+@contextmanager
+def _fill_disk(machine, _others, _chance):
+    machine.fill_disk()
+    yield
+    machine.free_disk()
+
+
+@contextmanager
+def _jump_clock(machine, _others, chance):
+    machine.set_clock(chance.choice([-7200, -600, 600, 7200]))
+    yield
+    machine.set_clock(0)
+
+
+FAULTS = {
+    "daemon-killed": Fault(_kill_daemon, Harm.NONE, _ABSENT, restarts=True),
+    "all-daemons-killed": Fault(_kill_all_daemons, Harm.NONE, "", _FOREVER, restarts=True),
+    "manager-killed": Fault(_kill_manager, Harm.NONE, "", _FOREVER, restarts=True),
+    "daemon-stopped": Fault(_stop_daemon, Harm.NONE, _ABSENT),
+    "manager-stopped": Fault(_stop_manager, Harm.NONE, _ABSENT, _FOREVER),
+    "gateway-killed": Fault(_kill_gateway, Harm.AT_THE_NODE, "", _FOREVER),
+    "monitor-killed": Fault(_kill_monitor, Harm.AT_THE_NODE, "", 0),
+    "power-cut": Fault(_cut_power, Harm.AT_THE_NODE, _ABSENT, 0, restarts=True),
+    "partition": Fault(_partition, Harm.AT_THE_NODE, _ABSENT),
+    "one-way-partition": Fault(_cut_one_way, Harm.AT_THE_NODE, _ABSENT),
+    "one-link": Fault(_cut_one_link, Harm.BETWEEN_TWO_NODES, "reach", _FOREVER),
+    "firewall-flushed": Fault(_flush_firewall, Harm.AT_THE_NODE, "", _FOREVER),
+    "tunnel-port-blocked": Fault(_block("udp dport 4789"), Harm.AT_THE_NODE, "4789", _FOREVER),
+    "manager-port-blocked": Fault(_block("tcp dport 2377"), Harm.NONE),
+    "slow-link": Fault(_shape_link, Harm.NONE, "", _FOREVER),
+    "disk-full": Fault(_fill_disk, Harm.AT_THE_NODE, "disk", restarts=True),
+    "clock-jump": Fault(_jump_clock, Harm.NONE, "clock", _FOREVER),
+}

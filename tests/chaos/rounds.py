@@ -1,0 +1,182 @@
+"""One round: an operation, a fault, its healing, and the invariants."""
+
+import json
+import re
+import subprocess
+import sys
+import time
+from collections import defaultdict
+
+from api.errors import SkepError
+from tests.chaos.faults import FAULTS, Harm
+from tests.chaos.traffic import Route
+from tests.integration.cluster.services import running_tasks
+from tests.integration.cluster.swarm import leader_of, wait_until_settled
+from tests.integration.node.node import TIMEOUT_SCALE
+
+# After this time, `skep status` must name the cause of an outage.
+_NAMED_AFTER_S = 15
+_DURATIONS_S = (3, 8, 25, 25)
+_HEALED_WITHIN_S = 120 * TIMEOUT_SCALE
+_POLL_S = 1
+_NOT_STARTED = ("new", "pending", "assigned", "accepted", "preparing", "starting")
+_ENDED = ("complete", "shutdown", "failed", "rejected", "orphaned")
+
+
+class Round:
+    """Runs itself, and collects the broken invariants in `violations`."""
+
+    def __init__(self, operator, traffic, chance, operation, fault):
+        self.violations = []
+        self._operator, self._traffic, self._chance = operator, traffic, chance
+        self._shop, self._operation, self._fault = operator.shop, operation, FAULTS[fault]
+        machines = self._shop.machines
+        leader = leader_of(machines)
+        self._victim = chance.choice([*machines, leader])
+        self._others = [machine for machine in machines if machine is not self._victim]
+        self._duration_s = chance.choice(_DURATIONS_S)
+        self._shop.manager = chance.choice(self._others)
+        self._waiting_since_s = {}
+        self._answers = {}
+        self._began_s = 0.0
+        role = " (the leader)" if leader is self._victim else ""
+        self.title = f"{operation}, {fault} at {self._victim.hostname}{role}, {self._duration_s} s"
+
+    def run(self):
+        tasks = self._list_running_tasks()
+        steps = getattr(self._operator, self._operation)(self._chance)
+        next(steps)
+        time.sleep(self._chance.uniform(0, 3))
+        has_spare = self._has_spare_replica()
+        self._began_s = time.monotonic()
+        with self._fault.cause(self._victim, self._others, self._chance):
+            self._watch_fault()
+        self._wait_for("the nodes", self._list_absent_nodes)
+        next(steps, None)
+        self._wait_for("the application", self._list_wrong_answers)
+        self._wait_for("the catalog", self._operator.list_differences)
+        self._wait_for("the containers", self._list_orphans)
+        self._wait_for("`skep status`", self._list_problems)
+        self._shop.check_orders(self._traffic.orders.copy())
+        self._check_failures(has_spare=has_spare)
+        is_short = self._duration_s <= self._fault.keeps_tasks_s
+        if self._operation == "rest" and is_short and (lost := tasks - self._list_running_tasks()):
+            self.violations.append(f"{len(lost)} tasks were replaced")
+
+    def _watch_fault(self):
+        while time.monotonic() - self._began_s < self._duration_s:
+            self._check_outage_is_named(self._victim.hostname)
+            time.sleep(_POLL_S)
+        if self._fault.finding and self._duration_s > _NAMED_AFTER_S:
+            patterns = self._victim.hostname, self._fault.finding
+            self._require_finding("the fault", self._list_problems(), patterns)
+
+    def _check_outage_is_named(self, *patterns):
+        """Ask `skep status` about a long outage; judge its answer if the outage outlasts it."""
+        for what, (since_s, until_s) in (
+            ("failing requests", self._traffic.find_longest_outage()),
+            ("a task that cannot start", self._find_longest_wait()),
+        ):
+            if until_s - since_s < _NAMED_AFTER_S:
+                self._answers.pop(what, None)
+            elif what not in self._answers:
+                problems = self._list_problems()
+                self._answers[what] = problems, patterns, time.monotonic()
+            elif self._answers[what][2] < until_s:
+                self._require_finding(what, *self._answers.pop(what)[:2])
+
+    def _require_finding(self, what, problems, patterns):
+        if not any(all(re.search(p, line, re.IGNORECASE) for p in patterns) for line in problems):
+            violation = f"`skep status` does not explain {what}"
+            if not any(known.startswith(violation) for known in self.violations):
+                after_s = time.monotonic() - self._began_s
+                self.violations.append(f"{violation} after {after_s:.0f} s: {problems}")
+
+    def _wait_for(self, what, list_faults):
+        """Wait until nothing is wrong. An outage must have a finding during this time too."""
+        deadline_s = time.monotonic() + _HEALED_WITHIN_S
+        while faults := list_faults():
+            if time.monotonic() > deadline_s:
+                self.violations.append(f"{what} did not recover: {faults}")
+                return
+            self._check_outage_is_named()
+            time.sleep(_POLL_S)
+
+    def _check_failures(self, *, has_spare):
+        by_client = defaultdict(list)
+        for failure in self._traffic.take_failures():
+            by_client[failure.route, failure.hostname].append(failure)
+        for (route, hostname), failures in sorted(by_client.items()):
+            first_s, last_s = (failures[n].started_s - self._began_s for n in (0, -1))
+            errors = sorted({failure.error for failure in failures})[:2]
+            line = f"{route} at {hostname}: {len(failures)} failed"
+            line += f", from {first_s:.1f} to {last_s:.1f} s: {errors}"
+            if self._may_fail(route, hostname, has_spare=has_spare):
+                print("   ", line, flush=True)
+            else:
+                self.violations.append(line)
+
+    def _may_fail(self, route, hostname, *, has_spare):
+        if self._fault.harm is Harm.NONE:
+            return False
+        if self._fault.harm is Harm.BETWEEN_TWO_NODES or hostname == self._victim.hostname:
+            return True
+        return route is not Route.GATEWAY or not has_spare
+
+    def _has_spare_replica(self):
+        victim_id = self._victim.info()["NodeID"]
+        return any(t["NodeID"] != victim_id for t in running_tasks(self._shop.manager, "catalog"))
+
+    def _find_longest_wait(self):
+        """Return since and until when a task has been seen waiting to start."""
+        now_s = time.monotonic()
+        try:
+            tasks = self._shop.manager.get("/tasks")
+        except SkepError:
+            return now_s, now_s
+        self._waiting_since_s = {
+            task["ID"]: self._waiting_since_s.get(task["ID"], now_s)
+            for task in tasks
+            if task["Status"]["State"] in _NOT_STARTED and task["DesiredState"] == "running"
+        }
+        return min(self._waiting_since_s.values(), default=now_s), now_s
+
+    def _list_problems(self):
+        command = [sys.executable, "-m", "agent", "status", "--format=json"]
+        command += ["-H", self._shop.manager.url]
+        result = subprocess.run(command, capture_output=True, text=True, check=False)
+        if not result.stdout:
+            return [result.stderr.strip()]
+        problems = json.loads(result.stdout)["Problems"]
+        return [f"{each['Kind']}/{each['Name']}: {each['Message']}" for each in problems]
+
+    def _list_absent_nodes(self):
+        try:
+            wait_until_settled(self._shop.machines, len(self._shop.machines))
+        except (AssertionError, SkepError) as error:
+            return [str(error)]
+        return []
+
+    def _list_wrong_answers(self):
+        versions = self._operator.versions
+        return [
+            f"{route} at {hostname}: {answer}"
+            for (route, hostname), answer in self._traffic.list_answers(self._began_s).items()
+            if answer != versions["shop" if route is Route.ORDER else "catalog"]
+        ]
+
+    def _list_running_tasks(self):
+        tasks = self._shop.manager.get("/tasks")
+        return {task["ID"] for task in tasks if task["Status"]["State"] == "running"}
+
+    def _list_orphans(self):
+        """Return the containers that run without a task, and the tasks that have not settled."""
+        tasks = self._shop.manager.get("/tasks")
+        wanted = {t["ID"] for t in tasks if t["DesiredState"] == t["Status"]["State"] == "running"}
+        unsettled = {t["ID"] for t in tasks if t["Status"]["State"] not in _ENDED} - wanted
+        containers = {
+            container["Labels"]["com.docker.swarm.task.id"]
+            for machine in self._shop.machines
+            for container in machine.get("/containers/json")
+        }
+        return sorted(unsettled | (wanted ^ containers))

@@ -1,0 +1,43 @@
+"""The README's session and a rotation, on Debian's kernel with systemd and cgroup v2."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.manual.pages import ROOT, example
+
+_ROTATION = """
+skep rollout status --watch web
+docker service update -q --label-add skep.rollout.strategy=rolling web
+echo Hola | skep secret rotate greeting -
+curl -s 'http://10.199.0.12:8080/?[1-6]'
+docker info --format 'cgroups: {{.CgroupVersion}}'
+until skep status --strict; do sleep 5; done
+make down
+"""
+
+
+@pytest.mark.timeout(3000)
+def test_readme_releases_a_canary_and_a_rotation_reaches_every_task():
+    changes = {
+        "make down  ": _ROTATION,
+        "strategy=canary ": "strategy=canary --label skep.rollout.bake=1s ",
+    }
+    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+
+    result = subprocess.run(
+        ["bash", "-ec", example("README.md", "first-cluster", changes)],
+        cwd=ROOT, env={**os.environ, "PATH": path}, stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
+    )  # fmt: skip
+
+    output = result.stdout
+    assert result.returncode == 0, output
+    assert sorted(re.findall(r"Bonjour from version (\d)", output)) == list("11111122"), output
+    assert output.count("Hola from version 2") == 6, output
+    assert "cgroups: 2\n" in output
+    assert "Nothing is wrong." in output
