@@ -18,7 +18,7 @@ from collections.abc import Iterable
 from api.compose_labels import EARLY_NAMES, is_on
 from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.gateway import PORT_LABEL, gateway_id
-from api.types.overlay import Member, OverlayService
+from api.types.overlay import Member, OverlayService, canary_side_id
 from api.types.tasks import UNHEALTHY, TaskState
 from manager.access.core.placement import find_hidden_alias
 from manager.core.allocator.vips import get_network_attachments, group_vip_addresses
@@ -130,7 +130,9 @@ def build_overlay_service(
     if service is None or service.is_removed:
         return None
     if side:
-        return None if network.spec.Ingress else _build_side(view, service, endpoint_id, tasks)
+        # Nodes need the canary side to keep its share when they withdraw unreachable targets.
+        is_needed = not network.spec.Ingress or endpoint_id == canary_side_id(service_id)
+        return _build_side(view, service, endpoint_id, tasks) if is_needed else None
     targets = compute_target_weights(view, service, tasks)
     if not targets and has_early_targets(service, network):
         targets = {task.id: 1 for task in list_early_targets(view, service, network.id)}

@@ -17,12 +17,14 @@ class _Position:
     """The versions of a network's feeds that a node has; None for a feed that it has not read.
 
     own_members: the node's own node members, as long as it does not read all of them.
+    partners:    its probe partners.
     """
 
     feeds: NetworkFeeds
     tasks_version: int | None = None
     nodes_version: int | None = None
     own_members: tuple[Member, ...] = ()
+    partners: tuple[Member, ...] = ()
 
     def can_continue(self, feeds: NetworkFeeds) -> bool:
         """Return whether changes suffice to bring the node up to date."""
@@ -97,3 +99,12 @@ class OverlayAssignments:
                 ),
             )
             position.own_members = own
+        old_partners = position.partners
+        position.partners = partners = position.feeds.partners.list_partners(self._node_id)
+        if partners != old_partners:
+            ids = {member.id for member in partners}
+            yield NetworkUpdate(
+                network_id=position.feeds.network.id,
+                members=tuple(member for member in partners if member not in old_partners),
+                removed_members=tuple(old.id for old in old_partners if old.id not in ids),
+            )

@@ -3,6 +3,7 @@
 A network has two feeds. Every node on it reads the feed of its tasks and services. The other feed
 has the *node members*: the nodes' ingress sandboxes and HTTP gateways. They only ever talk to
 tasks, so a node needs the node members of other nodes only once it has a task on the network.
+The exception is its few probe partners (probe_partners.py).
 
 A rollout's canary weight is sent to nodes here, as target weights. During a rollout, any change
 reads the whole service with its canary and stable sides, because all weights may change together.
@@ -27,9 +28,11 @@ from manager.core.dispatcher.network_members import (
 )
 from manager.core.dispatcher.overlay_feed import CurrentValues, Feed
 from manager.core.dispatcher.overlays import DirtySet
+from manager.core.dispatcher.probe_partners import PartnerRing
 from manager.core.network_keys import is_encrypted
 from manager.core.objects.network import Network
 from manager.core.objects.task import Task
+from manager.core.orchestrator.view import is_up
 from manager.core.rollout.changes import active_rollout
 from manager.core.rollout.traffic import side_ids, split_side_id
 from manager.core.store.query import View
@@ -45,6 +48,7 @@ class NetworkFeeds:
         self.is_encrypted = is_encrypted(network)
         self.tasks = Feed(network.id, network_to_api(network))
         self.nodes = Feed(network.id)
+        self.partners = PartnerRing()
 
     def list_ids(self) -> DirtySet:
         """Return the ids of all objects in the feeds."""
@@ -115,10 +119,12 @@ class OverlayNetworks:
         if is_node_local(network.spec):
             dirty = DirtySet()  # its empty feed only tells a node to keep its instance
         tasks, nodes = CurrentValues(), CurrentValues()
+        with_new_partners: set[str] = set()
         for _ in chain(
             _read_services(view, network, feeds.tasks, dirty, tasks),
             _read_members(view, network, dirty.members, tasks),
             _read_members(view, network, dirty.node_members, nodes),
+            _read_partners(view, feeds, nodes, with_new_partners),
         ):
             yield ()
         have_tasks_changed, have_nodes_changed = (
@@ -130,6 +136,8 @@ class OverlayNetworks:
             yield self._task_readers.get(network_id, ())
         elif have_nodes_changed:
             yield self._node_readers.get(network_id, ())
+        if with_new_partners:
+            yield with_new_partners
 
 
 def _read_members(
@@ -137,6 +145,16 @@ def _read_members(
 ) -> Iterator[None]:
     for member_id in ids:
         current.members[member_id] = build_network_member(view, network.id, member_id)
+        yield
+
+
+def _read_partners(
+    view: View, feeds: NetworkFeeds, nodes: CurrentValues, affected: set[str]
+) -> Iterator[None]:
+    """Update the ring of probe partners, and add the nodes that it affects to `affected`."""
+    for member_id, member in nodes.members.items() if feeds.network.spec.Ingress else ():
+        is_partner = member is not None and member.node_address and is_up(view.nodes.get(member_id))
+        affected |= feeds.partners.put(member_id, member if is_partner else None)
         yield
 
 

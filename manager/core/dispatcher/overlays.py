@@ -89,7 +89,8 @@ def find_dirty_for_node(view: View, old: Node | None, node: Node | None) -> dict
     has_moved = old is None or node is None or old.data_path_address != node.data_path_address
     before, after = _list_node_members(old), _list_node_members(node)
     dirty: dict[str, DirtySet] = {}
-    for network_id, member_id, _ in before | after if has_moved else before ^ after:
+    are_all_dirty = has_moved or is_up(old) is not is_up(node)  # a down node is no probe partner
+    for network_id, member_id, _ in before | after if are_all_dirty else before ^ after:
         dirty.setdefault(network_id, DirtySet()).node_members.add(member_id)
     if (changed := node or old) is None or (not has_moved and is_up(old) is is_up(node)):
         return dirty

@@ -25,7 +25,7 @@ from api.types.cluster_networks import (
 from api.types.container_spec import ContainerSpec
 from api.types.networks import SubnetStatus
 from api.types.objects import Driver
-from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService
+from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService, probe_partner_id
 from api.types.services import ServiceSpec
 from api.types.tasks import UNHEALTHY, TaskState, TaskStatus
 from manager.cluster.attachments import AttachmentRequest, NotAttachable, attach, prune_attachments
@@ -54,6 +54,7 @@ class NodeView:
 
     def __init__(self) -> None:
         self.networks: dict[str, tuple[dict[str, Member], dict[str, OverlayService]]] = {}
+        self.partners: dict[str, dict[str, Member]] = {}  # by network; not among its members
         self.keys: tuple[OverlayKey, ...] = ()
         self.sequence = 0
         self.messages: list[NetworkUpdate] = []
@@ -65,11 +66,14 @@ class NodeView:
             return
         if change.network is not None:
             self.networks[change.network_id] = {}, {}
+            self.partners[change.network_id] = {}
         members, services = self.networks[change.network_id]
-        members.update({member.id: member for member in change.members})
+        partners, suffix = self.partners[change.network_id], probe_partner_id("")
+        for member in change.members:
+            (partners if member.id.endswith(suffix) else members)[member.id] = member
         services.update({service.id: service for service in change.services})
         for member_id in change.removed_members:
-            del members[member_id]
+            del (partners if member_id.endswith(suffix) else members)[member_id]
         for service_id in change.removed_services:
             del services[service_id]
         for part in change.targets:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from agent.core.overlay_updates import merge_updates
 from api.types.cluster_networks import EndpointSpec, PortConfig
+from api.types.nodes import NodeState
 from api.types.overlay import Member, NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
 from api.types.tasks import UNHEALTHY
 from manager.cluster.networks.create import add_network, new_ingress_network
@@ -57,6 +58,9 @@ class Mesh:
     def list_members(self, node_id: str) -> set[str]:
         return set(self.views[node_id].networks[self.ingress.id][0])
 
+    def list_partners(self, node_id: str) -> set[str]:
+        return {member.node_id for member in self.views[node_id].partners[self.ingress.id].values()}
+
     def has_targets(self, count: int) -> bool:
         views = self.views.values()
         return all(len(view.targets(self.ingress.id, self.service_id)) == count for view in views)
@@ -97,7 +101,7 @@ async def test_only_nodes_with_tasks_learn_of_other_nodes() -> None:
     async with running_mesh() as mesh:
         (task,) = mesh.cluster.running(mesh.service_id)
         others = mesh.views.keys() - {task.node_id}
-        sent_before = [len(mesh.views[node_id].messages) for node_id in others]
+        sent_before = {node_id: len(mesh.views[node_id].messages) for node_id in others}
 
         await mesh.cluster.store.update(lambda tx: tx.nodes.create(worker_node(999)))
         await mesh.cluster.settle(lambda: "w999" in mesh.list_members(task.node_id))
@@ -105,7 +109,24 @@ async def test_only_nodes_with_tasks_learn_of_other_nodes() -> None:
 
         assert mesh.list_members(task.node_id) == {task.id, "m1", "w999", *mesh.views}
         assert all(mesh.list_members(node_id) == {node_id, task.id} for node_id in others)
-        assert [len(mesh.views[node_id].messages) for node_id in others] == sent_before
+        updated = {id_ for id_ in others if len(mesh.views[id_].messages) != sent_before[id_]}
+        assert updated == {id_ for id_ in others if "w999" in mesh.list_partners(id_)}
+        assert len(updated) <= 4
+
+
+async def test_nodes_get_four_mutual_probe_partners_that_are_up() -> None:
+    async with running_mesh() as mesh:
+        assert mesh.list_partners("w20") == {"w19", "w2", "w21", "w22"}
+
+        node = mesh.cluster.store.view().nodes.require("w21")
+        down = replace(node, status=replace(node.status, State=NodeState.DOWN))
+        await mesh.cluster.store.update(lambda tx: tx.nodes.update(down))
+        await mesh.cluster.settle(lambda: "w21" not in mesh.list_partners("w20"))
+        await mesh.wait_confirmed()
+
+        assert mesh.list_partners("w20") == {"w19", "w2", "w22", "w23"}
+        pairs = {(id_, other) for id_ in mesh.views for other in mesh.list_partners(id_)}
+        assert {(a, b) for a, b in pairs if b in mesh.views and (b, a) not in pairs} == set()
 
 
 async def test_change_is_built_and_encoded_once_for_all_nodes(
