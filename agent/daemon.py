@@ -26,6 +26,7 @@ from agent.startup.ownership import DataRoot, PidFile, RemappedRoot
 from agent.startup.remapping import apply_userns_remap
 from agent.startup.root_cgroup import leave_root_cgroup
 from agent.startup.system_stop import should_stop_containers
+from agent.swarm.address_follower import follow_addresses
 from agent.swarm.resume import resume
 from api.access.control import AccessControl
 from api.access.request import AccessRequest, ObjectState, OwnedObject
@@ -45,6 +46,7 @@ from engine.system.reload import publish_reload
 from engine.wiring import Engine, start
 from process.logs import configure_logging
 from process.malloc import limit_malloc_arenas
+from process.tasks import cancel
 from process.version import installed_version
 from registry import config_file
 
@@ -140,6 +142,7 @@ async def _serve(
     )
     engine.plugins.subscribe(partial(_check_description, swarm))
     await resume(swarm_env)
+    address_follower = asyncio.create_task(follow_addresses(swarm_env), name="swarm.addresses")
     if not swarm.membership.status.in_swarm:  # an operator may have removed the swarm's directory
         await engine.containers.trust.set_swarm_policy(b"")
         await swarm.access.set_enabled(is_enabled=False)
@@ -170,6 +173,7 @@ async def _serve(
     await metrics_server.stop(_STREAM_GRACE_S)
     await server.stop(_STREAM_GRACE_S)
     await audit.close()
+    await cancel(address_follower)
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")

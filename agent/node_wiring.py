@@ -34,6 +34,7 @@ from agent.adapters.task_tmpfs import TmpfsTaskFiles
 from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.health.monitor import HealthMonitor
+from agent.overlay.bridge_subnets import BridgeSubnets
 from agent.overlay.sync import OverlaySync
 from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerLauncher
@@ -53,6 +54,7 @@ from agent.tunnel.rpc import serve_tunnel
 from agent.tunnel.server import TunnelServer
 from agent.volume_wiring import create_volumes, unmount_volumes
 from api.errors import NotFound, SkepError
+from api.types.host_networks import HostNetworks
 from api.types.networks import NetworkDisconnectRequest
 from api.types.nodes import NodeDescription
 from engine.containers.disconnect import disconnect
@@ -81,6 +83,7 @@ def new_node(
     manager: LocalManagerClient,
     clock: Clock,
     describe: Callable[[], Awaitable[NodeDescription]],
+    host_networks: Callable[[], Awaitable[HostNetworks]],
     engine: Engine,
     app: ASGIApp,
     access: AccessReplica,
@@ -138,6 +141,8 @@ def new_node(
     counters = KernelCounters(lambda: list_task_processes(engine.containers.store.all()), clock)
     store = engine.containers.volumes.store
     reporter = VolumeReporter(partial(list_named_volumes, store), store.changed, clock, random)
+    bridges = BridgeSubnets(engine.containers.networks)
+    health.add_problem_source("the bridges' subnets", bridges.list_problems)
     node = SwarmNode(
         NodeEnv(
             file=file,
@@ -159,6 +164,8 @@ def new_node(
             overlays=overlays,
             usage=UsageSampler(counters.read, clock),
             health=health,
+            host_networks=host_networks,
+            set_address_ranges=bridges.set_ranges,
             access=AccessSync(access),
             report_volumes=reporter.run,
             set_trust_policy=engine.containers.trust.set_swarm_policy,
@@ -191,6 +198,7 @@ async def remove_tasks(engine: Engine, node_id: str) -> None:
     await unmount_volumes(engine)
     await engine.containers.trust.set_swarm_policy(b"")
     engine.overlay.state.attachments = NoAttachments()
+    engine.containers.networks.store.avoided_subnets.clear()
     overlay = EngineOverlay(engine.overlay)
     await _log_failure(close_gateway(engine.overlay))
     await overlay.set_keys(())

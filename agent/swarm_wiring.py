@@ -11,7 +11,14 @@ from msgspec import Struct
 from starlette.requests import Request
 
 from agent.access.replica import AccessReplica
-from agent.adapters.interfaces import find_source_address, list_interfaces
+from agent.adapters.interfaces import (
+    find_connected_source,
+    find_source_address,
+    list_addresses,
+    list_interfaces,
+    list_link_names,
+    read_host_networks,
+)
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_process import SubprocessLauncher
 from agent.adapters.manager_shortcut import ManagerShortcut
@@ -20,6 +27,7 @@ from agent.core.addresses import HostInterfaces
 from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import get_manager_unavailable_error, is_control_available
+from agent.ports.ca import SourceAddress
 from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
 from agent.routes.metrics import NodeMetricsApp
 from agent.routes.task_proxy import TaskProxy
@@ -34,6 +42,7 @@ from api.audit.recorder import DIRECTORY_NAME
 from api.http.app import Api, LazyRoutes
 from api.http.listeners import Listener, ListenerAccess, listen
 from api.http.server import ApiServer
+from api.types.host_networks import HostNetworks
 from api.types.nodes import NodeDescription
 from engine.ports.cluster import NoCluster
 from engine.settings import LiveSettings
@@ -48,6 +57,7 @@ if TYPE_CHECKING:  # only a member of a swarm loads it
 
 with lazy_imports():
     from agent import node_wiring
+    from agent.adapters import ca_client
     from agent.routes import audit as audit_routes
     from agent.routes import cluster_volumes
     from agent.routes import compatibility as compatibility_routes
@@ -155,6 +165,15 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         subnets = [subnet.subnet for network in networks for subnet in network.subnets]
         return HostInterfaces(await list_interfaces(), subnets, swarm.config.default_advertise)
 
+    async def host_networks() -> HostNetworks:
+        networks = engine.containers.networks.store.all()
+        bridges = (network for network in networks if network.driver == "bridge")
+        return await read_host_networks([s.subnet for bridge in bridges for s in bridge.subnets])
+
+    async def ask_source_address(address: str, token: str) -> SourceAddress:
+        await load(ca_client)
+        return await ca_client.ask_source_address(address, token)
+
     async def describe_node() -> NodeDescription:
         system = replace(engine.system, cluster=NoCluster())
         privileges = system.settings.current.allow_service_privileges
@@ -167,7 +186,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
 
     async def new_node(state: SavedNodeState) -> SwarmNode:
         await load(node_wiring)
-        return node_wiring.new_node(
+        node = node_wiring.new_node(
             state,
             file=file,
             launcher=launcher,
@@ -177,7 +196,11 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
             engine=engine,
             app=app,
             access=swarm.access,
+            host_networks=host_networks,
         )
+        swarm.membership.address_problems = ()
+        node.health.add_problem_source("the addresses", lambda: swarm.membership.address_problems)
+        return node
 
     async def find_digest(image: str, auth: str) -> str:
         await load(distribution)
@@ -198,6 +221,12 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         clock=clock,
         host_interfaces=host_interfaces,
         find_source_address=find_source_address,
+        find_connected_source=find_connected_source,
+        ask_source_address=ask_source_address,
+        list_addresses=list_addresses,
+        list_link_names=list_link_names,
+        host_networks=host_networks,
+        has_auto_unlock=swarm.config.auto_unlock is not None,
         describe=describe_node,
         new_node=new_node,
         remove_tasks=remove_tasks,

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
-from agent.ports.ca import CertificateResponse
+from agent.ports.ca import CertificateResponse, SourceAddress
+from api.errors import Unavailable
 from pki.channels import Credentials, open_channel
 from pki.join_channel import open_join_channel
-from pki.tokens import JoinToken
+from pki.tokens import JoinToken, parse_join_token
 from protos.errors import translate_rpc_errors
-from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
+from protos.skep.v1.ca_pb2 import GetSourceAddressRequest, IssueNodeCertificateRequest
 from transport.any_stub import AnyStub
 
 if TYPE_CHECKING:
     import grpc.aio
 
 _TIMEOUT_S = 15.0
+_SOURCE_TIMEOUT_S = 5.0
 
 
 class GrpcCaClient:
@@ -37,6 +40,24 @@ class GrpcCaClient:
         """Request a renewed certificate, authenticating with the node's current credentials."""
         async with open_channel(address, credentials) as channel:
             return await _issue(channel, IssueNodeCertificateRequest(signing_request=csr))
+
+
+async def ask_source_address(address: str, token: str) -> SourceAddress:
+    """Return the address at which a manager sees this machine.
+
+    Errors:  those of a join; Unsupported from a manager up to release 0.3.0.
+    """
+    try:
+        async with (
+            asyncio.timeout(_SOURCE_TIMEOUT_S),
+            open_join_channel(address, parse_join_token(token), open_channel) as channel,
+        ):
+            with translate_rpc_errors():
+                stub = AnyStub(channel, "skep.v1.CA")
+                response = await stub.GetSourceAddress(GetSourceAddressRequest())
+    except TimeoutError as error:
+        raise Unavailable(f"{address} does not answer") from error
+    return SourceAddress(response.source, tuple(response.direct_addresses))
 
 
 async def _issue(

@@ -41,6 +41,7 @@ from api.swarm_errors import NoLeader
 from api.types.cluster_volumes import AssignedVolume, VolumeReport
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
+from api.types.host_networks import HostNetworks
 from api.types.node_health import HealthReport
 from api.types.node_volumes import InventoryReply, InventoryReport
 from api.types.nodes import NodeAvailability, NodeRole
@@ -136,6 +137,7 @@ class _GrpcDispatcher:
             address=registration.address,
             manager_address=registration.manager_address,
             data_path_address=registration.data_path_address,
+            host_networks=_host_networks_to_wire(registration.host_networks),
             is_probe=registration.is_probe,
         )
         call = self._stub.Session(request)
@@ -440,6 +442,14 @@ def _position_to_wire(message: PublishLogsMessage) -> LogsPosition | None:
     return positions_to_wire({message.task_id: message.position})[0]
 
 
+def _host_networks_to_wire(networks: HostNetworks | None) -> wire.HostNetworks | None:
+    if networks is None:
+        return None
+    return wire.HostNetworks(
+        subnets=networks.subnets, routes=networks.routes, bridges=networks.bridges
+    )
+
+
 def _session_from_wire(message: wire.SessionMessage) -> SessionMessage | LeaderRedirect:
     if message.HasField("leader"):
         return LeaderRedirect(message.leader.node_id, message.leader.address)
@@ -456,6 +466,8 @@ def _session_from_wire(message: wire.SessionMessage) -> SessionMessage | LeaderR
         reconnect_window_s=message.reconnect_window_ms / 1000,
         successor_address=message.successor_address,
         compatibility_level=message.compatibility_level,
+        address_pools=tuple(message.address_pools),
+        node_blocks=tuple(message.node_blocks),
     )
 
 

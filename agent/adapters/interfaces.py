@@ -4,24 +4,63 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from ipaddress import ip_address, ip_interface
+from typing import TypeVar
 
 from agent.core.addresses import DEFAULT_PORT, Address, Interface, split_host_port
+from agent.core.host_networks import build_host_networks
 from api.errors import Internal
+from api.types.host_networks import HostNetworks
 from engine.adapters.network import netlink
 from engine.adapters.network.netlink_socket import NetlinkSocket
 
+T = TypeVar("T")
+
 _IFF_UP, _IFF_LOOPBACK = 0x1, 0x8
+_CONNECT_TIMEOUT_S = 2.0
 
 
 async def list_interfaces() -> list[Interface]:
     """Return the interfaces that are up. Errors: Internal."""
-    try:
-        return await asyncio.to_thread(_read_interfaces)
-    except OSError as error:
-        raise Internal(f"cannot read this machine's addresses: {error.strerror}") from error
+    return await _run_in_thread(_read_interfaces)
+
+
+async def list_addresses() -> frozenset[str]:
+    """Return the addresses of all interfaces, without link-local ones. Errors: Internal."""
+    return await _run_in_thread(_read_addresses)
+
+
+async def list_link_names() -> frozenset[str]:
+    """Return the names of all interfaces, including those that are down. Errors: Internal."""
+    return frozenset(name for _, name in await _run_in_thread(socket.if_nameindex))
+
+
+async def read_host_networks(bridge_subnets: Sequence[str]) -> HostNetworks:
+    """Return the machine's networks, given the subnets of the engine's. Errors: Internal."""
+
+    def read() -> HostNetworks:
+        with closing(NetlinkSocket()) as connection:
+            addresses = [cidr for _, cidr in netlink.list_addresses(connection)]
+            routes = netlink.list_unicast_destinations(connection)
+        return build_host_networks(addresses, routes, bridge_subnets)
+
+    return await _run_in_thread(read)
+
+
+async def find_connected_source(remotes: Sequence[str]) -> str:
+    """Return the source address of a connection to the first remote that accepts one, or ""."""
+    loop = asyncio.get_running_loop()
+    for remote in remotes:
+        with suppress(OSError):  # this includes the time-out
+            async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+                connection, _ = await loop.create_connection(
+                    asyncio.Protocol, *split_host_port(remote, DEFAULT_PORT)
+                )
+            with closing(connection):
+                return str(connection.get_extra_info("sockname")[0])
+    return ""
 
 
 async def find_source_address(remotes: Sequence[str]) -> str:
@@ -41,6 +80,20 @@ async def find_source_address(remotes: Sequence[str]) -> str:
                     if not source.is_link_local:
                         return str(source)
     return ""
+
+
+async def _run_in_thread(read: Callable[[], T]) -> T:
+    try:
+        return await asyncio.to_thread(read)
+    except OSError as error:
+        raise Internal(f"cannot read this machine's addresses: {error.strerror}") from error
+
+
+def _read_addresses() -> frozenset[str]:
+    with closing(NetlinkSocket()) as connection:
+        cidrs = netlink.list_addresses(connection)
+    # Each container's link has a link-local address, so these change all the time.
+    return frozenset(cidr.partition("/")[0] for _, cidr in cidrs if not cidr.startswith("fe80:"))
 
 
 def _read_interfaces() -> list[Interface]:

@@ -182,7 +182,7 @@ def _resolve_advertise(
         return _resolve_host(
             host_interfaces, host_interfaces.default_advertise, _INVALID_DEFAULT_ADVERTISE
         ), port
-    return _detect_system_address(host_interfaces), port
+    return detect_system_address(host_interfaces), port
 
 
 def _resolve_data_path(host_interfaces: HostInterfaces, text: str) -> str:
@@ -207,19 +207,19 @@ def _choose_local_address(
     ):
         return str(advertise)
     try:
-        return str(_detect_system_address(host_interfaces))
+        return str(detect_system_address(host_interfaces))
     except BadAddress as error:
         raise BadAddress(_LISTEN_REQUIRED) from error
 
 
-def _detect_system_address(host_interfaces: HostInterfaces) -> Address:
+def detect_system_address(host_interfaces: HostInterfaces) -> Address:
     """Return the machine's only externally usable address, preferring IPv4.
 
     Errors:  NoSystemAddress, AmbiguousAddress.
     """
     chosen: tuple[str, Address] | None = None
     for interface in host_interfaces.interfaces:
-        usable = [ip for ip in interface.addresses if _is_usable(ip)]
+        usable = [ip for ip in interface.addresses if is_usable(ip)]
         if interface.is_loopback or any(
             _is_in_container_subnet(host_interfaces, ip) for ip in usable
         ):
@@ -251,7 +251,7 @@ def _find_interface_address(host_interfaces: HostInterfaces, name: str) -> Addre
     for interface in host_interfaces.interfaces:
         if interface.name != name:
             continue
-        usable = [ip for ip in interface.addresses if ip.is_loopback or _is_usable(ip)]
+        usable = [ip for ip in interface.addresses if ip.is_loopback or is_usable(ip)]
         for version in (4, 6):
             match [ip for ip in usable if ip.version == version]:
                 case [first, second, *_]:
@@ -269,7 +269,8 @@ def _parse_ip(host: str) -> Address | None:
         return None
 
 
-def _is_usable(address: Address) -> bool:
+def is_usable(address: Address) -> bool:
+    """Return whether other machines could reach this one at an address."""
     return not (
         address.is_unspecified
         or address.is_loopback

@@ -24,6 +24,24 @@ class PendingJoin(Struct, frozen=True, kw_only=True, rename="camel"):
     availability: str = ""
 
 
+class AddressSources(Struct, frozen=True, kw_only=True, rename="camel"):
+    """The interface that each of the node's addresses follows; "" for an address that is fixed.
+
+    Releases up to 0.3.0 did not record this, so all their addresses count as fixed.
+    is_automatic:  the user named neither the advertised address nor its interface.
+    """
+
+    listen: str = ""
+    advertise: str = ""
+    data_path: str = ""
+    is_automatic: bool = False
+
+    @property
+    def has_interface(self) -> bool:
+        """Whether any address follows an interface."""
+        return bool(self.listen or self.advertise or self.data_path)
+
+
 class SavedNodeState(Struct, frozen=True, kw_only=True, rename="camel"):
     """A node's persistent state. `NodeAddresses` describes the address fields.
 
@@ -37,9 +55,14 @@ class SavedNodeState(Struct, frozen=True, kw_only=True, rename="camel"):
     managers: tuple[KnownManager, ...] = ()
     pending: PendingJoin | None = None
     version: int = VERSION
+    sources: AddressSources = AddressSources()
 
 
-def initial_state(addresses: NodeAddresses, pending: PendingJoin | None = None) -> SavedNodeState:
+def initial_state(
+    addresses: NodeAddresses,
+    pending: PendingJoin | None = None,
+    sources: AddressSources | None = None,
+) -> SavedNodeState:
     """Return the state of a node that creates or joins a swarm."""
     remotes = pending.remotes if pending is not None else (addresses.advertise,)
     return SavedNodeState(
@@ -49,4 +72,5 @@ def initial_state(addresses: NodeAddresses, pending: PendingJoin | None = None) 
         data_path=addresses.data_path,
         managers=tuple(KnownManager("", address) for address in remotes),
         pending=pending,
+        sources=sources or AddressSources(),
     )

@@ -3,10 +3,22 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
-from pki.channels import Credentials
-from pki.tokens import JoinToken
+if TYPE_CHECKING:  # avoid importing gRPC, which is large, in a daemon outside a swarm
+    from pki.channels import Credentials
+    from pki.tokens import JoinToken
+
+
+@dataclass(frozen=True, slots=True)
+class SourceAddress:
+    """The address from which a manager sees a connection come.
+
+    direct_addresses:  the manager's own, as host:port, at which nodes and their tunnels reach it.
+    """
+
+    source: str
+    direct_addresses: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

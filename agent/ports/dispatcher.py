@@ -14,6 +14,7 @@ from api.errors import Unavailable
 from api.types.cluster_volumes import AssignedVolume, VolumeReport
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
+from api.types.host_networks import HostNetworks
 from api.types.logs import LogOptions, LogPosition
 from api.types.node_health import HealthReport
 from api.types.node_volumes import InventoryReply, InventoryReport
@@ -34,6 +35,7 @@ class SessionRequest(Struct, frozen=True, kw_only=True):
     address: str = ""
     manager_address: str = ""
     data_path_address: str = ""
+    host_networks: HostNetworks | None = None
     is_probe: bool = False  # only asks for the leader
 
 
@@ -60,6 +62,8 @@ class SessionMessage:
     reconnect_window_s: float = 0.0  # agents spread their return over this time
     successor_address: str = ""  # of the manager that is likely to lead next
     compatibility_level: str = ""  # "" from a manager before 0.4.0
+    address_pools: tuple[str, ...] = ()
+    node_blocks: tuple[str, ...] = ()  # networks that contain the addresses of nodes
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,16 +6,22 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.core.addresses import HostInterfaces
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import SwarmStatus
+from agent.ports.ca import SourceAddress
 from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerArguments
 from agent.ports.node_file import NodeFile
+from api.types.host_networks import HostNetworks
+from api.types.node_health import NodeProblem
 from api.types.nodes import NodeDescription
 from process.clock import Clock
+from process.notifier import Notifier
+from process.tasks import wait_first
 
 if TYPE_CHECKING:  # only a member of a swarm loads it
     from agent.swarm.node import SwarmNode
@@ -29,6 +35,13 @@ class SwarmMembership:
         self.node: SwarmNode | None = None
         # Why the node could not rejoin its swarm after a daemon restart.
         self.error = ""
+        self.address_problems: Sequence[NodeProblem] = ()
+        self._replaced = Notifier()
+
+    def replace_node(self, node: SwarmNode) -> None:
+        """Put a node in the place of the stopped one, also for the callers that wait for it."""
+        self.node = node
+        self._replaced.notify()
 
     @property
     def status(self) -> SwarmStatus:
@@ -47,7 +60,16 @@ class SwarmMembership:
 
     async def wait_for_networks(self) -> bool:
         """Wait until containers can attach to the swarm's networks; return False if they cannot."""
-        return self.node is not None and await self.node.wait_for_networks()
+        while (node := self.node) is not None:
+            is_ready = await wait_first(
+                node.wait_for_networks(), self._replaced.wait_for(partial(self._is_replaced, node))
+            )
+            if is_ready is not None:
+                return is_ready
+        return False
+
+    def _is_replaced(self, node: SwarmNode) -> bool:
+        return self.node is not node
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +78,11 @@ class SwarmEnv:
 
     host_interfaces:     returns the machine's current interfaces and addresses.
     find_source_address: returns the local address that routes to managers (host:port), or "".
+    find_connected_source: the same, but only if one of the managers accepts a connection.
+    ask_source_address:  asks the manager at an address, with a join token, whom it sees.
+    list_addresses:      returns all of the machine's addresses; this is cheap enough for a poll.
+    list_link_names:     returns the names of all interfaces, including those that are down.
+    host_networks:       returns the networks that the machine is on.
     describe:            returns the node's description.
     new_node:            creates a node from a saved state.
     remove_tasks:        removes the containers of the node with this id (of all nodes for ""),
@@ -72,10 +99,16 @@ class SwarmEnv:
     clock: Clock
     host_interfaces: Callable[[], Awaitable[HostInterfaces]]
     find_source_address: Callable[[Sequence[str]], Awaitable[str]]
+    find_connected_source: Callable[[Sequence[str]], Awaitable[str]]
+    ask_source_address: Callable[[str, str], Awaitable[SourceAddress]]
+    list_addresses: Callable[[], Awaitable[frozenset[str]]]
+    list_link_names: Callable[[], Awaitable[frozenset[str]]]
+    host_networks: Callable[[], Awaitable[HostNetworks]]
     describe: Callable[[], Awaitable[NodeDescription]]
     new_node: Callable[[SavedNodeState], Awaitable[SwarmNode]]
     remove_tasks: Callable[[str], Awaitable[None]]
     launch_early: Callable[[ManagerArguments], AbstractAsyncContextManager[object]] = nullcontext
+    has_auto_unlock: bool = False
     join_timeout_s: float = 20.0
     manager_timeout_s: float = 60.0
     recovery_timeout_s: float = 600.0

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from agent.core.addresses import NodeAddresses, choose_addresses
+from agent.core.address_change import find_sources
+from agent.core.addresses import choose_addresses
 from agent.core.node_state import SavedNodeState, initial_state
 from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_process import ManagerArguments
@@ -16,6 +17,7 @@ from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import discard_node
 from api.errors import SkepError, Unavailable
 from api.swarm_errors import AlreadyInSwarm, NotManager
+from api.types.host_networks import HostNetworks
 from api.types.nodes import NodeDescription
 from api.types.swarm import SwarmInitRequest
 from process.tasks import wait_first
@@ -49,6 +51,7 @@ class ManagerInitInput(msgspec.Struct, frozen=True, kw_only=True):
 
     Request: SwarmInitRequest
     Description: NodeDescription
+    Networks: HostNetworks
     Backup: str = ""
     BackupKey: str = ""
 
@@ -65,24 +68,23 @@ async def init(
         current_node = env.membership.node
         if current_node is not None and not request.ForceNewCluster:
             raise AlreadyInSwarm
-        addresses = choose_addresses(
-            await env.host_interfaces(),
-            request.ListenAddr,
-            request.AdvertiseAddr,
-            request.DataPathAddr,
-        )
+        host_interfaces = await env.host_interfaces()
+        flags = request.ListenAddr, request.AdvertiseAddr, request.DataPathAddr
+        addresses = choose_addresses(host_interfaces, *flags)
+        state = initial_state(addresses, sources=find_sources(host_interfaces, addresses, *flags))
         if current_node is not None:
-            return await _force_new_cluster(env, current_node, addresses)
+            return await _force_new_cluster(env, current_node, state)
         init_input = ManagerInitInput(
             Request=request,
             Description=await env.describe(),
+            Networks=await env.host_networks(),
             Backup=backup,
             BackupKey=backup_key,
         )
         await env.file.clear_leftovers()
         timeout_s = env.recovery_timeout_s if backup else env.manager_timeout_s
         mode = CreateSwarm(msgspec.json.encode(init_input))
-        return await _create_swarm(env, initial_state(addresses), mode, timeout_s)
+        return await _create_swarm(env, state, mode, timeout_s)
 
 
 async def _create_swarm(
@@ -134,16 +136,15 @@ async def _wait_ready(env: SwarmEnv, node: SwarmNode, session_timeout_s: float) 
         raise InitTimedOut(timeout_s, reason, cannot_connect=cannot_connect) from error
 
 
-async def _force_new_cluster(
-    env: SwarmEnv, current_node: SwarmNode, addresses: NodeAddresses
-) -> str:
+async def _force_new_cluster(env: SwarmEnv, current_node: SwarmNode, state: SavedNodeState) -> str:
     """Restart the local manager as the only manager. On failure, resume the previous state."""
     if not current_node.status.is_manager:
         raise NotManager
     await current_node.stop()
-    state: SavedNodeState = msgspec.structs.replace(
-        initial_state(addresses), data_path=addresses.data_path or current_node.state.data_path
-    )
+    if not state.data_path:
+        old = current_node.state
+        sources = msgspec.structs.replace(state.sources, data_path=old.sources.data_path)
+        state = msgspec.structs.replace(state, data_path=old.data_path, sources=sources)
     node = await env.new_node(state)
     env.membership.node = node
     node.start(ResumeSwarm(force_new_cluster=True))

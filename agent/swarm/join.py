@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.core.addresses import choose_addresses, parse_remote_address
+from agent.core.address_change import find_sources
+from agent.core.addresses import choose_addresses, parse_remote_address, split_host_port
 from agent.core.node_state import PendingJoin, SavedNodeState, initial_state
 from agent.ports.manager_process import ManagerArguments
 from agent.swarm.bootstrap import JoinSwarm
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import discard_node
+from agent.swarm.nat_check import check_not_behind_nat
 from api.errors import InvalidArgument
 from api.swarm_errors import AlreadyInSwarm, JoinTimedOut
 from api.types.nodes import NodeAvailability
@@ -20,9 +22,9 @@ from process import linux
 async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
     """Join a swarm. Return once this node is a member and, as a manager, is ready to serve.
 
-    Errors:  AlreadyInSwarm, BadAddress, InvalidArgument, or a rejection by the managers, all of
-             which leave no state behind; JoinTimedOut, after which the join continues in the
-             background.
+    Errors:  AlreadyInSwarm, BadAddress, BehindNat, InvalidArgument, or a rejection by the
+             managers, all of which leave no state behind; JoinTimedOut, after which the join
+             continues in the background.
     """
     async with env.membership.lock:
         if env.membership.node is not None:
@@ -38,14 +40,21 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
         addresses = choose_addresses(
             host_interfaces, request.ListenAddr, advertise, request.DataPathAddr
         )
+        sources = find_sources(
+            host_interfaces,
+            addresses,
+            request.ListenAddr,
+            request.AdvertiseAddr,
+            request.DataPathAddr,
+        )
         await env.file.clear_leftovers()
         state = initial_state(
             addresses,
             PendingJoin(
                 remotes=remotes, token=request.JoinToken, availability=request.Availability.lower()
             ),
+            sources,
         )
-        await env.file.save(state)
         arguments = ManagerArguments(
             state_dir=env.file.directory,
             listen=state.listen,
@@ -54,6 +63,10 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
         )
         # Only the certificate tells the role. A manager loads its code meanwhile, just in case.
         async with env.launch_early(arguments):
+            if sources.is_automatic and not request.DataPathAddr:
+                chosen, _ = split_host_port(state.advertise, 0)
+                await check_not_behind_nat(env, remotes, request.JoinToken, chosen)
+            await env.file.save(state)
             await _start_node(env, state)
 
 

@@ -7,7 +7,7 @@ a session message shows another role, the node requests a new certificate.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, assert_never
@@ -43,6 +43,7 @@ from agent.tasks.worker import TaskWorker
 from agent.tunnel.dialer import TunnelDialer
 from api.addresses import local_address
 from api.errors import SkepError, Unavailable
+from api.types.host_networks import HostNetworks
 from api.types.nodes import NodeDescription, NodeRole
 from process.backoff import Backoff
 from process.clock import Clock
@@ -65,6 +66,7 @@ class NodeEnv:
     """The dependencies of a node.
 
     follow_events: republishes the local manager's events.
+    set_address_ranges: receives the swarm's pools, its nodes' networks, and this node's address.
     serve_tunnel:  opens a tunnel to the manager at an address, and serves it until it ends.
     """
 
@@ -76,6 +78,8 @@ class NodeEnv:
     clock: Clock
     random: RandomSource
     describe: Callable[[], Awaitable[NodeDescription]]
+    host_networks: Callable[[], Awaitable[HostNetworks]]
+    set_address_ranges: Callable[[Sequence[str], Sequence[str], str], None]
     worker: TaskWorker
     follow_events: Callable[[], Awaitable[None]]
     serve_tunnel: Callable[[str, Credentials], Awaitable[None]]
@@ -413,6 +417,7 @@ class SwarmNode:
             address=host,
             manager_address=self.state.advertise,
             data_path_address=self.data_path_address,
+            host_networks=await self._env.host_networks(),
         )
 
     async def _on_session_message(self, message: SessionMessage) -> None:
@@ -421,6 +426,7 @@ class SwarmNode:
         await self._env.set_trust_policy(message.trust_policy)
         await self._env.follow_compatibility_level(message.compatibility_level)
         self._env.health.spread_s = message.reconnect_window_s
+        self._env.set_address_ranges(message.address_pools, message.node_blocks, self.state.local)
         self._has_session = True
         self._membership_error = ""
         certificates = self._env.certificates

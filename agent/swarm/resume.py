@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import structlog
 
+from agent.swarm.address_follower import update_saved_addresses
 from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.env import SwarmEnv
 from api.errors import SkepError
@@ -23,7 +24,7 @@ async def resume(env: SwarmEnv) -> None:
             if state is None:
                 await env.file.clear()
                 return
-            node = await env.new_node(state)
+            node = await env.new_node(await update_saved_addresses(env, state))
         except SkepError as error:
             log.exception("swarm.not_resumed")
             env.membership.error = error.message

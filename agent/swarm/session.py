@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Never
 import structlog
 from msgspec.structs import replace
 
+from agent.core.host_networks import has_moved
 from agent.core.peers import ManagerPeers
 from agent.core.reconnect import Failure, choose_backoff, get_ping_interval_s
 from agent.ports.dispatcher import (
@@ -504,7 +505,10 @@ class ManagerSession:
                 return
 
     async def _is_outdated(self, request: SessionRequest) -> bool:
-        return (await self._env.build_request("")).description != request.description
+        present = await self._env.build_request("")
+        return present.description != request.description or has_moved(
+            request.host_networks, present.host_networks
+        )
 
     def _record_failure(self, address: str, error: SkepError) -> None:
         self._failures += 1

@@ -36,6 +36,8 @@ class NetworkStore:
         self.change_lock = asyncio.Lock()
         # New networks that wait for their plugin, by id. Their names and subnets are taken.
         self.pending: dict[str, NetworkRecord] = {}
+        # A swarm's address pools, and its nodes' networks, which automatic subnets try to avoid.
+        self.avoided_subnets: list[str] = []
         self.dns = DnsDirectory()
         self._dns_views: dict[str, DnsView] = {}
 

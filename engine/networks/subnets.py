@@ -7,9 +7,10 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from msgspec.structs import replace
 
-from api.addresses import find_free_subnet, first_address, overlaps, parse_cidr, parse_ip
+from api.addresses import first_address, overlaps, parse_cidr, parse_ip
 from api.errors import Forbidden, InvalidArgument
 from api.ids import new_id
+from api.subnet_choice import find_subnet_avoiding
 from api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 from engine.networks.env import NetworksEnv
 from engine.networks.record import SubnetRecord
@@ -95,7 +96,7 @@ def allocate_subnet(env: NetworksEnv, version: int, used: list[str]) -> SubnetRe
     if version == 6 and not pools:
         # No pool is configured: use a random unique local prefix (RFC 4193).
         pools = [(f"fd{new_id()[:2]}:{new_id()[:4]}:{new_id()[:4]}::/48", 64)]
-    subnet = find_free_subnet(pools, used)
+    subnet = find_subnet_avoiding(pools, used, env.store.avoided_subnets)
     return SubnetRecord(subnet=subnet, gateway=first_address(subnet))
 
 

@@ -35,10 +35,12 @@ from manager.core.store.command import Action
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.query import View
 from manager.core.store.tables import ACCESS_SETTINGS, CLUSTERS, NODES
+from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.core.swarm_spec import DEFAULT_HEARTBEAT_NS
 from manager.health.core.reports import HealthReports
 from manager.loops.failure_detector import DISCONNECT_GRACE_S, FailureDetector, change_nodes
+from manager.loops.host_networks import HostNetworkRecords
 from manager.overload.core.cluster_size import get_min_heartbeat_period_s, get_reconnect_window_s
 from manager.overload.core.retry_hints import MAX_RETRY_AFTER_S
 from manager.overload.monitor import LoadMonitor
@@ -106,6 +108,7 @@ class AgentSessions:
         self._on_end: dict[str, list[Callable[[SkepError], None]]] = {}
         self._feeds: dict[str, _SessionFeed] = {}
         self._cluster_info_cache: tuple[object, ClusterSessionInfo] | None = None
+        self._host_networks = HostNetworkRecords(store, clock)
         self.connections = ConnectionReports(lambda: self.period_s)
         self.stats = StatsStore(clock.now_s(), lambda: self.period_s)
 
@@ -123,6 +126,7 @@ class AgentSessions:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._watch_store())
+                group.create_task(self._host_networks.store_after_upgrade())
                 group.create_task(self._detector.expire_sessions(group))
         except BaseExceptionGroup as errors:
             if (first := first_error(errors, SkepError)) is None:
@@ -174,14 +178,18 @@ class AgentSessions:
         self._table.excuse(node_id, math.inf)
         try:
             # Write it even if the node looks ready: a change that marks it down may be in flight.
-            await self._store.update(
-                partial(change_nodes, [node_id], lambda node: mark_ready(node, registration))
-            )
+            await self._store.update(partial(self._store_registration, node_id, registration))
         finally:
             self._table.excuse(node_id, self._detector.now_s())
         self._table.heartbeat(node_id, session_id, self._detector.now_s())
         log.info("session.registered", node_id=node_id, address=registration.address)
         return session_id
+
+    def _store_registration(
+        self, node_id: str, registration: Registration, tx: Transaction
+    ) -> None:
+        change_nodes([node_id], lambda node: mark_ready(node, registration), tx)
+        self._host_networks.record(tx, node_id, registration.host_networks)
 
     def heartbeat(self, node_id: str, session_id: str) -> float:
         """Record a heartbeat; return the seconds until the next one. Errors: NoSession."""
@@ -270,6 +278,7 @@ class AgentSessions:
             level,
             cluster.meta.version_index,
             has_policy,
+            self._host_networks.node_blocks,
             self._reconnect_window_s,
             self.period_s,
             *((node.id, node.manager) for node in managers),
@@ -286,6 +295,7 @@ class AgentSessions:
                     reconnect_window_s=self._reconnect_window_s,
                     heartbeat_period_s=self.period_s,
                     compatibility_level=level,
+                    node_blocks=self._host_networks.node_blocks,
                 ),
             )
         _, info = self._cluster_info_cache
@@ -307,11 +317,13 @@ class AgentSessions:
                 with self._store.watch(
                     WatchFilter(NODES), WatchFilter(CLUSTERS), WatchFilter(ACCESS_SETTINGS)
                 ) as changes:
+                    self._host_networks.forget_blocks()
                     await self._refresh_sessions()
                     async for events in changes:
                         for event in events:
                             self._on_event(event)
-                        if self._concerns_all_sessions(events):
+                        has_moved = self._host_networks.note_changes(events)
+                        if has_moved or self._concerns_all_sessions(events):
                             await self._refresh_sessions()
             except LaggedBehind:
                 log.warning("sessions.lagged")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from api.engineless import has_engine
 from api.errors import Forbidden, InvalidArgument
 from api.swarm_errors import InvalidJoinToken, NoLeader
 from manager.cluster.ca.issue import NodeCertificateChain, admit_node, renew_certificate
@@ -20,6 +21,8 @@ from protos.skep.v1.ca_pb2 import (
     AdoptUnlockKeyResponse,
     GetRootCertificateRequest,
     GetRootCertificateResponse,
+    GetSourceAddressRequest,
+    GetSourceAddressResponse,
     GetUnlockKeyRequest,
     GetUnlockKeyResponse,
     IssueNodeCertificateRequest,
@@ -45,6 +48,20 @@ class CAService:
         """Return the roots that nodes trust now."""
         cluster = get_cluster(self._env.store.view().clusters)
         return GetRootCertificateResponse(roots=roots_pem(cluster.root))
+
+    async def GetSourceAddress(
+        self, request: GetSourceAddressRequest, context: ServerCall
+    ) -> GetSourceAddressResponse:
+        """Return the caller's address, and those at which other nodes reach this manager."""
+        response = GetSourceAddressResponse(source=context.connection.peer_host)
+        node = self._env.store.view().nodes.get(self._env.node_id)
+        if node is not None and node.manager is not None and has_engine(node.description):
+            addresses = [node.manager.address]
+            if host := node.data_path_address:
+                port = node.manager.address.rpartition(":")[2]
+                addresses.append(f"[{host}]:{port}" if ":" in host else f"{host}:{port}")
+            response.direct_addresses.extend(dict.fromkeys(addresses))
+        return response
 
     async def IssueNodeCertificate(
         self, request: IssueNodeCertificateRequest, context: ServerCall

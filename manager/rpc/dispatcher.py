@@ -10,11 +10,13 @@ import msgspec
 
 from api.errors import InvalidArgument, Unsupported
 from api.swarm_errors import NoLeader
+from api.types.host_networks import HostNetworks
 from api.types.node_health import MAX_REPORT_BYTES, HealthReport
 from api.types.nodes import NodeAvailability as Availability
 from api.types.nodes import NodeDescription
 from api.types.nodes import NodeRole as Role
 from api.wire_version import VERSION
+from manager.core.allocator.host_networks import normalize_host_networks
 from manager.core.dispatcher.assign import AssignmentChange
 from manager.core.dispatcher.node_status import Registration
 from manager.core.dispatcher.session_info import SessionInfo, WeightedPeer
@@ -88,6 +90,7 @@ class DispatcherService:
             description=_decode_description(request.description, NodeDescription),
             address=request.address or context.connection.peer_host,
             data_path_address=request.data_path_address,
+            host_networks=_decode_host_networks(request),
         )
         session_id = await sessions.admit(node_id, registration)
         return FeedResponse(sessions.watch_session(node_id, session_id), _session_to_wire)
@@ -186,6 +189,8 @@ def _session_to_wire(info: SessionInfo) -> Iterator[SessionMessage]:
         heartbeat_period_ms=round(cluster_info.heartbeat_period_s * 1000),
         successor_address=cluster_info.successor_address,
         compatibility_level=cluster_info.compatibility_level,
+        address_pools=cluster_info.address_pools,
+        node_blocks=cluster_info.node_blocks,
         managers=[_manager_to_wire(peer) for peer in cluster_info.managers],
         role=_ROLES[info.role],
         root_certificates=cluster_info.roots.encode(),
@@ -195,6 +200,19 @@ def _session_to_wire(info: SessionInfo) -> Iterator[SessionMessage]:
         reconnect_window_ms=round(cluster_info.reconnect_window_s * 1000),
         availability=_AVAILABILITIES[Availability(info.availability)],
     )
+
+
+def _decode_host_networks(request: SessionRequest) -> HostNetworks | None:
+    if not request.HasField("host_networks"):
+        return None
+    wire = request.host_networks
+    networks = HostNetworks(
+        subnets=tuple(wire.subnets), routes=tuple(wire.routes), bridges=tuple(wire.bridges)
+    )
+    try:
+        return normalize_host_networks(networks)
+    except ValueError as error:
+        raise InvalidArgument(f"invalid networks of the node: {error}") from error
 
 
 def _manager_to_wire(peer: WeightedPeer) -> Manager:

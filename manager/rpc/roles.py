@@ -47,6 +47,7 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Access/Confirm": _NODES,
     "/skep.v1.Identity/IssueToken": _NODES,
     "/skep.v1.CA/GetRootCertificate": _ALL,
+    "/skep.v1.CA/GetSourceAddress": _ALL,
     "/skep.v1.CA/IssueNodeCertificate": _ALL,
     "/skep.v1.CA/NodeCertificateStatus": _ALL,
     "/skep.v1.CA/GetUnlockKey": _MANAGERS,

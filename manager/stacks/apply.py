@@ -191,7 +191,7 @@ def _put_network(changeset: Changeset, spec: NetworkSpec) -> None:
     network = changeset.tx.networks.find(name=spec.Name)
     if network is None:
         network = Network(id=new_object_id(), spec=spec)
-        add_network(changeset.tx, network)
+        changeset.warn("network", spec.Name, add_network(changeset.tx, network))
         changeset.created_ids.append(network.id)
         changeset.record("network", spec.Name, "create")
     elif not changeset.owns(network.spec.Labels):

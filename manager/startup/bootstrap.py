@@ -25,6 +25,7 @@ from manager.cluster.swarm.init import (
     remove_former_managers,
 )
 from manager.consensus.member_table import MemberAddress
+from manager.core.allocator.host_networks import choose_default_pools
 from manager.core.ca.signer import get_signer
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
@@ -94,6 +95,8 @@ async def _init_cluster(
         cluster, snapshot, old_managers = await asyncio.to_thread(_read_backup, init_config)
     else:
         cluster, snapshot = new_cluster(new_object_id(), init_config.Request, issuer), None
+        if init_config.Networks is not None and not init_config.Request.DefaultAddrPool:
+            cluster = replace(cluster, address_pools=choose_default_pools(init_config.Networks))
     identity = Identity(node_id, CertificateRole.MANAGER, cluster.id)
     credentials = await issue_first_credentials(
         cluster, identity, issuer, CfsslIssuer(lambda: None)
@@ -108,16 +111,25 @@ async def _init_cluster(
             # With an older schema, the cluster would count as one of an older release.
             tx.raise_schema(SCHEMA)
             tx.clusters.create(replace(cluster, compatibility_level=NEWEST_LEVEL))
+            tx.nodes.create(_locate_first_node(node, init_config, options.advertise))
             add_network(tx, new_ingress_network())
         else:
             remove_former_managers(tx)
-        tx.nodes.create(node)
+            tx.nodes.create(node)
 
     local_member = MemberAddress(node_id, options.advertise)
     raft_log = await state.create_cluster(
         local_member, credentials, cluster.unlock_key or None, snapshot
     )
     return BootstrapResult(identity, raft_log, create_initial_objects)
+
+
+def _locate_first_node(node: Node, init_config: InitConfig, advertise: str) -> Node:
+    """Return the node with its address and networks: ingress is allocated before it registers."""
+    if init_config.Networks is None:
+        return node
+    status = replace(node.status, Addr=advertise.rpartition(":")[0].strip("[]"))
+    return replace(node, status=status, host_networks=init_config.Networks)
 
 
 def _restore_labels(node: Node, old_managers: Sequence[Node], address: str) -> Node:

@@ -14,6 +14,7 @@ from api.auto_unlock import AutoUnlockSettings
 from api.errors import InvalidArgument
 from api.http.listeners import Address, TcpAddress, parse_address
 from api.http.server_tls import TlsFiles
+from api.types.host_networks import HostNetworks
 from api.types.nodes import NodeDescription
 from api.types.swarm import SwarmInitRequest
 
@@ -59,11 +60,13 @@ class ManagerOptions:
 class InitConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The configuration of a new cluster, which `--init` reads as JSON from standard input.
 
+    Networks:          those of the first node's machine, which the ingress network avoids.
     Backup, BackupKey: the path and key of a backup to restore, instead of starting empty.
     """
 
     Request: SwarmInitRequest = SwarmInitRequest()
     Description: NodeDescription = msgspec.field(default_factory=NodeDescription)
+    Networks: HostNetworks | None = None
     Backup: str = ""
     BackupKey: str = ""
 

@@ -11,6 +11,7 @@ from ipaddress import ip_interface
 from pathlib import Path
 from typing import TypeVar
 
+from api.subnet_choice import is_default_route
 from engine.adapters.network import loopback, namespaces, netlink
 from engine.adapters.network.bridges import HostBridges
 from engine.adapters.network.host_links import delete_link, link_exists, translate_errors
@@ -301,7 +302,7 @@ class KernelLinks:
             subnets = {
                 str(ip_interface(address).network)
                 for index, address in addresses_and_routes
-                if names.get(index) not in exclude
+                if names.get(index) not in exclude and not is_default_route(address)
             }
             return sorted(subnets)
 

@@ -34,6 +34,7 @@ _CREATE, _EXCLUSIVE = 0x400, 0x200
 _CREATE_FLAGS = _REQUEST | _ACK | _CREATE | _EXCLUSIVE
 _CHANGE_FLAGS = _REQUEST | _ACK
 
+_ROUTE_CLONED = 0x200  # a path MTU or a redirect that the kernel has learned
 _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_LINK, _IFLA_MASTER = 1, 3, 4, 5, 10
 _IFLA_LINKINFO, _IFLA_GROUP, _IFLA_NET_NS_FD = 18, 27, 28
 _INFO_KIND, _INFO_DATA, _INFO_SLAVE_KIND, _INFO_SLAVE_DATA = 1, 2, 4, 5
@@ -342,6 +343,18 @@ def list_routes(connection: NetlinkSocket) -> list[tuple[int, str]]:
             index = struct.unpack("=I", attributes.get(_RTA_OIF, b"\0\0\0\0"))[0]
             routes.append((index, f"{ip_address(attributes[_RTA_DST])}/{prefix}"))
     return routes
+
+
+def list_unicast_destinations(connection: NetlinkSocket) -> list[str]:
+    """Return the destinations of the non-default routes of all tables: VPNs have their own."""
+    destinations = []
+    for payload in connection.dump(GET_ROUTE, struct.pack("=BBBBBBBBI", *[0] * 9)):
+        family, prefix, *_, kind, flags = struct.unpack_from("=BBBBBBBBI", payload)
+        is_route = kind == _TYPE_UNICAST and not flags & _ROUTE_CLONED
+        if is_route and prefix and family in {socket.AF_INET, socket.AF_INET6}:
+            packed = dict(parse_attributes(payload[12:]))[_RTA_DST]
+            destinations.append(f"{ip_address(packed)}/{prefix}")
+    return destinations
 
 
 def _pack_address_body(index: int, address: str) -> bytes:

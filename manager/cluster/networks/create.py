@@ -15,6 +15,7 @@ from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSp
 from api.types.networks import IPAMConfig, NetworkCreateRequest, NetworkCreateResponse
 from api.types.objects import Driver
 from manager.cluster.env import ClusterEnv
+from manager.core.allocator.host_networks import find_hidden_networks, list_avoided_subnets
 from manager.core.allocator.networks import allocate_network, has_ipv4, record_last_allocated
 from manager.core.compatibility import get_level
 from manager.core.features import NODE_LOCAL_DRIVERS, FeatureUnavailable
@@ -55,8 +56,10 @@ async def create_network(env: ClusterEnv, request: NetworkCreateRequest) -> Netw
     """
     spec, warning = parse_network_request(request, get_level(env.store.view()))
     network = Network(id=new_object_id(), spec=spec)
-    await env.store.update(lambda tx: add_network(tx, network))
-    return NetworkCreateResponse(Id=network.id, Warning=warning)
+    overlaps = await env.store.update(lambda tx: add_network(tx, network))
+    return NetworkCreateResponse(
+        Id=network.id, Warning="; ".join(filter(None, [warning, *overlaps]))
+    )
 
 
 def parse_network_request(
@@ -76,8 +79,8 @@ def parse_network_request(
     return spec, "; ".join(filter(None, warnings))
 
 
-def add_network(tx: Transaction, network: Network) -> None:
-    """Create a network in a transaction. Errors: as `create_network`."""
+def add_network(tx: Transaction, network: Network) -> list[str]:
+    """Create a network in a transaction; return its warnings. Errors: as `create_network`."""
     spec = network.spec
     if is_node_local(spec) and tx.schema < NODE_LOCAL_DRIVERS.schema:
         raise FeatureUnavailable(NODE_LOCAL_DRIVERS)
@@ -88,8 +91,15 @@ def add_network(tx: Transaction, network: Network) -> None:
             if other.spec.Ingress:
                 raise IngressExists(other.id)
     cluster = next(iter(tx.clusters))
-    created = tx.networks.create(allocate_network(network, list(tx.networks.scan()), cluster))
+    nodes = list(tx.nodes.scan())
+    created = tx.networks.create(
+        allocate_network(network, list(tx.networks.scan()), cluster, list_avoided_subnets(nodes))
+    )
     tx.clusters.update(record_last_allocated(cluster, created))
+    return [
+        hidden.describe()
+        for hidden in find_hidden_networks([created], nodes, cluster.address_pools)
+    ]
 
 
 def new_ingress_network() -> Network:

@@ -19,6 +19,7 @@ from api.types.nodes import (
 from api.types.swarm import SwarmInitRequest
 from manager.cluster.ca.change import create_root_ca, without_signing_key
 from manager.cluster.nodes.remove import latest_expiry_ns
+from manager.core.allocator.host_networks import DEFAULT_POOL
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import IssuanceState, Node, NodeCertificate
 from manager.core.store.transaction import Transaction
@@ -35,7 +36,6 @@ from manager.notifications.core.labels import check_notify_labels
 from manager.ports.issuer import Issuer
 from pki.tokens import new_unlock_key
 
-DEFAULT_POOLS = ("10.0.0.0/8",)
 DEFAULT_DATA_PATH_PORT = 4789
 
 
@@ -59,7 +59,7 @@ def new_cluster(cluster_id: str, request: SwarmInitRequest, issuer: Issuer) -> C
         spec=replace(spec, CAConfig=without_signing_key(spec.CAConfig)),
         root=create_root_ca(issuer, spec.CAConfig),
         unlock_key=new_unlock_key() if is_autolocked else b"",
-        address_pools=request.DefaultAddrPool or list(DEFAULT_POOLS),
+        address_pools=request.DefaultAddrPool or [DEFAULT_POOL],
         subnet_size=request.SubnetSize or DEFAULT_SUBNET_SIZE,
         data_path_port=request.DataPathPort or DEFAULT_DATA_PATH_PORT,
     )

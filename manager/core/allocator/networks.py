@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from ipaddress import ip_network
 
 from msgspec.structs import replace
 
-from api.addresses import PoolsExhausted, find_free_subnet, first_address, get_ip_version, overlaps
+from api.addresses import PoolsExhausted, first_address, get_ip_version, overlaps
 from api.cluster_errors import FailedPrecondition
+from api.subnet_choice import find_subnet_avoiding
 from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from api.types.objects import Driver
 from manager.core.allocator.vnis import (
@@ -48,20 +49,24 @@ class SubnetOverlaps(FailedPrecondition):
 
 
 def allocate_network(
-    network: Network, other_networks: Sequence[Network], cluster: Cluster
+    network: Network,
+    other_networks: Sequence[Network],
+    cluster: Cluster,
+    avoided: Collection[str] = (),
 ) -> Network:
     """Return a new network with its allocations, if its driver needs any.
 
+    Automatic subnets stay clear of `avoided`, the nodes' own networks, as far as the pools allow.
     Errors:  SubnetOverlaps, PoolsExhausted, VnisExhausted, VniTaken.
     """
     driver = network.spec.DriverConfiguration or Driver(Name=OVERLAY)
     if (driver.Name or OVERLAY) != OVERLAY:
         if not _needs_cluster_addresses(network.spec, driver.Name):
             return replace(network, driver_state=driver)
-        subnets = _allocate_subnets(network, other_networks, cluster)
+        subnets = _allocate_subnets(network, other_networks, cluster, avoided)
         ipam = IPAMOptions(Driver=Driver(Name="default"), Configs=subnets)
         return replace(network, driver_state=driver, ipam=ipam)
-    configs = _allocate_subnets(network, other_networks, cluster)
+    configs = _allocate_subnets(network, other_networks, cluster, avoided)
     requested_vnis = parse_vnis(driver.Options.get(VNI_OPTION, ""))
     vnis = allocate_vnis(len(configs), requested_vnis, other_networks, cluster.last_allocated.vni)
     port_options = (
@@ -147,7 +152,7 @@ def _requested_versions(spec: NetworkSpec) -> set[int]:
 
 
 def _allocate_subnets(
-    network: Network, other_networks: Sequence[Network], cluster: Cluster
+    network: Network, other_networks: Sequence[Network], cluster: Cluster, avoided: Collection[str]
 ) -> list[ClusterIPAMConfig]:
     used_subnets = list_subnets(other_networks)
     configs = []
@@ -164,20 +169,28 @@ def _allocate_subnets(
         configs.insert(
             0,
             _choose_subnet(
-                _list_ipv4_pools(network, cluster, used_subnets), used_subnets, last_allocated
+                _list_ipv4_pools(network, cluster, used_subnets),
+                used_subnets,
+                avoided,
+                last_allocated,
             ),
         )
     if _has_ipv6(network) and 6 not in versions:
         last_allocated = cluster.last_allocated.subnet6
         configs.append(
             _choose_subnet(
-                [(_derive_ula_prefix(cluster), _IPV6_PREFIX_LENGTH)], used_subnets, last_allocated
+                [(_derive_ula_prefix(cluster), _IPV6_PREFIX_LENGTH)],
+                used_subnets,
+                avoided,
+                last_allocated,
             )
         )
     if network.spec.Ingress and 4 not in versions:
         with suppress(PoolsExhausted):  # the user has taken the block for other networks
             pools = [(_OVERFLOW_POOL, _OVERFLOW_PREFIX_LENGTH)]
-            configs.append(_choose_subnet(pools, [*used_subnets, *cluster.address_pools], ""))
+            configs.append(
+                _choose_subnet(pools, [*used_subnets, *cluster.address_pools], avoided, "")
+            )
     return configs
 
 
@@ -201,9 +214,12 @@ def _list_ipv4_pools(
 
 
 def _choose_subnet(
-    pools: Sequence[tuple[str, int]], used_subnets: list[str], last_allocated: str
+    pools: Sequence[tuple[str, int]],
+    used_subnets: list[str],
+    avoided: Collection[str],
+    last_allocated: str,
 ) -> ClusterIPAMConfig:
-    subnet = find_free_subnet(pools, used_subnets, last_allocated)
+    subnet = find_subnet_avoiding(pools, used_subnets, avoided, last_allocated)
     used_subnets.append(subnet)
     return _with_gateway(ClusterIPAMConfig(Subnet=subnet))
 

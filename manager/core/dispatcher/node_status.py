@@ -6,6 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from api.engineless import has_engine
+from api.types.host_networks import HostNetworks
 from api.types.nodes import NodeAvailability, NodeDescription, NodeState, NodeStatus
 from manager.core.objects.node import Node
 
@@ -25,6 +26,7 @@ class Registration(Struct, frozen=True, kw_only=True):
     description: NodeDescription
     address: str
     data_path_address: str = ""
+    host_networks: HostNetworks | None = None
 
 
 def mark_ready(node: Node, registration: Registration) -> Node:

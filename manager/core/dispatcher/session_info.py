@@ -35,6 +35,8 @@ class ClusterSessionInfo(Struct, frozen=True):
     heartbeat_period_s: float = 0.0
     successor_address: str = ""
     compatibility_level: str = ""
+    address_pools: tuple[str, ...] = ()
+    node_blocks: tuple[str, ...] = ()
 
 
 class SessionInfo(Struct, frozen=True):
@@ -56,6 +58,7 @@ def build_cluster_info(
     reconnect_window_s: float = 0.0,
     heartbeat_period_s: float = 0.0,
     compatibility_level: str = "",
+    node_blocks: tuple[str, ...] = (),
 ) -> ClusterSessionInfo:
     """Return the information for all nodes, from the cluster and its managers' nodes."""
     root = cluster.root
@@ -79,6 +82,8 @@ def build_cluster_info(
         heartbeat_period_s=heartbeat_period_s,
         successor_address=_find_successor_address(managers, leader_id),
         compatibility_level=compatibility_level,
+        address_pools=tuple(cluster.address_pools),
+        node_blocks=node_blocks,
     )
 
 

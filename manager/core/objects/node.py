@@ -8,6 +8,7 @@ from typing import Any
 from msgspec import Struct, field, msgpack
 from msgspec.structs import replace
 
+from api.types.host_networks import HostNetworks
 from api.types.nodes import DrainState, NodeDescription, NodeRole, NodeSpec, NodeStatus
 from manager.core.interner import Interner
 from manager.core.objects.meta import StoredObject
@@ -79,7 +80,8 @@ class Node(StoredObject, frozen=True, kw_only=True):
 
     `manager` is set while the node is a raft member. Leader and reachability change too often to be
     stored: query Raft for them. `networks` are the node's own attachments, such as the ingress
-    network; `gateway_networks` are those of its HTTP gateway.
+    network; `gateway_networks` are those of its HTTP gateway. `host_networks` are those of its
+    machine; None before schema 4, and for a node of an older release.
     """
 
     spec: NodeSpec = field(default_factory=NodeSpec)
@@ -92,6 +94,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
     networks: list[TaskNetwork] = field(default_factory=list)
     gateway_networks: list[TaskNetwork] = field(default_factory=list)
     drain: NodeDrain | None = None
+    host_networks: HostNetworks | None = None
 
     @property
     def display_name(self) -> str:

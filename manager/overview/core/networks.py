@@ -1,4 +1,4 @@
-"""Findings about networks that run out of addresses."""
+"""Findings about networks that run out of addresses, or that hide the nodes' own networks."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
+from api.subnet_choice import contains
 from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
 from api.wire_version import supported_version
 from manager.core.allocator.addresses import describe_remedy, list_ipv4_capacities
 from manager.core.allocator.allocation import holds_addresses
+from manager.core.allocator.host_networks import find_hidden_networks
 from manager.core.objects.network import Network
 from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
@@ -42,6 +44,26 @@ def check_addresses(view: View) -> Iterator[Finding]:
             yield subject.report(Level.ERROR, "network-full", message, command)
         elif used >= _WARNING_SHARE * capacity:
             yield subject.report(Level.WARNING, "network-nearly-full", message, command)
+
+
+def check_subnets(view: View) -> Iterator[Finding]:
+    """Report overlay networks that overlap a network of a node."""
+    pools = [pool for cluster in view.clusters for pool in cluster.address_pools]
+    for hidden in find_hidden_networks(view.networks.scan(), view.nodes.scan(), pools):
+        spec = hidden.network.spec
+        is_pool_taken = all(contains(hidden.host_network, pool) for pool in pools)
+        how = (
+            f"with a --subnet outside {hidden.host_network}"
+            if is_pool_taken
+            else "without --subnet"
+        )
+        page = '"Subnets" in docs/cluster-setup.md'
+        yield FindingSubject("network", spec.Name).report(
+            Level.WARNING,
+            "subnet-overlaps",
+            f"{hidden.describe()}: remove the network, and create it again {how} ({page})",
+            f"docker network inspect {shlex.quote(spec.Name)}",
+        )
 
 
 def _count_nodes_and_services(view: View) -> Counter[str]:

@@ -33,7 +33,7 @@ from manager.overview.core.cluster import (
 )
 from manager.overview.core.deploys import check_stacks, check_update
 from manager.overview.core.finding import FindingSubject
-from manager.overview.core.networks import check_addresses
+from manager.overview.core.networks import check_addresses, check_subnets
 from manager.overview.core.tasks import SlotCounts, check_credentials, check_tasks
 from manager.secrets.expiry.core.findings import check_expiries
 from manager.secrets.generate.core.findings import check_renewals
@@ -101,6 +101,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
     yield from check_nodes(view)
     yield from check_node_problems(view, observed.health_reports)
     yield from check_addresses(view)
+    yield from check_subnets(view)
     yield from check_stacks(view, now_ns)
     yield from check_trust(view, observed.registry_mirrors, now_ns)
     summaries = TaskSummaries(view)

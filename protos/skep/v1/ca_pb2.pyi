@@ -1,6 +1,7 @@
+from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Mapping as _Mapping
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
 from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
@@ -24,6 +25,18 @@ class GetRootCertificateResponse(_message.Message):
     ROOTS_FIELD_NUMBER: _ClassVar[int]
     roots: bytes
     def __init__(self, roots: _Optional[bytes] = ...) -> None: ...
+
+class GetSourceAddressRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class GetSourceAddressResponse(_message.Message):
+    __slots__ = ("source", "direct_addresses")
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    DIRECT_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    source: str
+    direct_addresses: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, source: _Optional[str] = ..., direct_addresses: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class IssueNodeCertificateRequest(_message.Message):
     __slots__ = ("signing_request", "token", "availability", "on_behalf_of")

@@ -40,6 +40,11 @@ class CAStub:
                 request_serializer=protos_dot_skep_dot_v1_dot_ca__pb2.GetRootCertificateRequest.SerializeToString,
                 response_deserializer=protos_dot_skep_dot_v1_dot_ca__pb2.GetRootCertificateResponse.FromString,
                 _registered_method=True)
+        self.GetSourceAddress = channel.unary_unary(
+                '/skep.v1.CA/GetSourceAddress',
+                request_serializer=protos_dot_skep_dot_v1_dot_ca__pb2.GetSourceAddressRequest.SerializeToString,
+                response_deserializer=protos_dot_skep_dot_v1_dot_ca__pb2.GetSourceAddressResponse.FromString,
+                _registered_method=True)
         self.IssueNodeCertificate = channel.unary_unary(
                 '/skep.v1.CA/IssueNodeCertificate',
                 request_serializer=protos_dot_skep_dot_v1_dot_ca__pb2.IssueNodeCertificateRequest.SerializeToString,
@@ -68,6 +73,14 @@ class CAServicer:
 
     def GetRootCertificate(self, request, context):
         """The root certificates that nodes trust at present. For nodes and joining nodes.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetSourceAddress(self, request, context):
+        """The address from which this manager sees the call come, by which a joining node detects NAT.
+        Never forwarded to the leader. UNIMPLEMENTED up to release 0.3.0.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -112,6 +125,11 @@ def add_CAServicer_to_server(servicer, server):
                     servicer.GetRootCertificate,
                     request_deserializer=protos_dot_skep_dot_v1_dot_ca__pb2.GetRootCertificateRequest.FromString,
                     response_serializer=protos_dot_skep_dot_v1_dot_ca__pb2.GetRootCertificateResponse.SerializeToString,
+            ),
+            'GetSourceAddress': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetSourceAddress,
+                    request_deserializer=protos_dot_skep_dot_v1_dot_ca__pb2.GetSourceAddressRequest.FromString,
+                    response_serializer=protos_dot_skep_dot_v1_dot_ca__pb2.GetSourceAddressResponse.SerializeToString,
             ),
             'IssueNodeCertificate': grpc.unary_unary_rpc_method_handler(
                     servicer.IssueNodeCertificate,
@@ -162,6 +180,33 @@ class CA:
             '/skep.v1.CA/GetRootCertificate',
             protos_dot_skep_dot_v1_dot_ca__pb2.GetRootCertificateRequest.SerializeToString,
             protos_dot_skep_dot_v1_dot_ca__pb2.GetRootCertificateResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetSourceAddress(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/skep.v1.CA/GetSourceAddress',
+            protos_dot_skep_dot_v1_dot_ca__pb2.GetSourceAddressRequest.SerializeToString,
+            protos_dot_skep_dot_v1_dot_ca__pb2.GetSourceAddressResponse.FromString,
             options,
             channel_credentials,
             insecure,

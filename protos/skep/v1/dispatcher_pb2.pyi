@@ -71,23 +71,35 @@ class ApiValue(_message.Message):
     def __init__(self, version: _Optional[int] = ..., msgpack: _Optional[bytes] = ...) -> None: ...
 
 class SessionRequest(_message.Message):
-    __slots__ = ("description", "previous_session_id", "address", "manager_address", "data_path_address", "is_probe")
+    __slots__ = ("description", "previous_session_id", "address", "manager_address", "data_path_address", "is_probe", "host_networks")
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     PREVIOUS_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     MANAGER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     DATA_PATH_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     IS_PROBE_FIELD_NUMBER: _ClassVar[int]
+    HOST_NETWORKS_FIELD_NUMBER: _ClassVar[int]
     description: ApiValue
     previous_session_id: str
     address: str
     manager_address: str
     data_path_address: str
     is_probe: bool
-    def __init__(self, description: _Optional[_Union[ApiValue, _Mapping]] = ..., previous_session_id: _Optional[str] = ..., address: _Optional[str] = ..., manager_address: _Optional[str] = ..., data_path_address: _Optional[str] = ..., is_probe: _Optional[bool] = ...) -> None: ...
+    host_networks: HostNetworks
+    def __init__(self, description: _Optional[_Union[ApiValue, _Mapping]] = ..., previous_session_id: _Optional[str] = ..., address: _Optional[str] = ..., manager_address: _Optional[str] = ..., data_path_address: _Optional[str] = ..., is_probe: _Optional[bool] = ..., host_networks: _Optional[_Union[HostNetworks, _Mapping]] = ...) -> None: ...
+
+class HostNetworks(_message.Message):
+    __slots__ = ("subnets", "routes", "bridges")
+    SUBNETS_FIELD_NUMBER: _ClassVar[int]
+    ROUTES_FIELD_NUMBER: _ClassVar[int]
+    BRIDGES_FIELD_NUMBER: _ClassVar[int]
+    subnets: _containers.RepeatedScalarFieldContainer[str]
+    routes: _containers.RepeatedScalarFieldContainer[str]
+    bridges: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, subnets: _Optional[_Iterable[str]] = ..., routes: _Optional[_Iterable[str]] = ..., bridges: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SessionMessage(_message.Message):
-    __slots__ = ("leader", "session_id", "heartbeat_period_ms", "managers", "role", "root_certificates", "renew_certificate", "availability", "trust_policy", "has_access_policy", "reconnect_window_ms", "successor_address", "compatibility_level")
+    __slots__ = ("leader", "session_id", "heartbeat_period_ms", "managers", "role", "root_certificates", "renew_certificate", "availability", "trust_policy", "has_access_policy", "reconnect_window_ms", "successor_address", "compatibility_level", "address_pools", "node_blocks")
     LEADER_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
@@ -101,6 +113,8 @@ class SessionMessage(_message.Message):
     RECONNECT_WINDOW_MS_FIELD_NUMBER: _ClassVar[int]
     SUCCESSOR_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     COMPATIBILITY_LEVEL_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_POOLS_FIELD_NUMBER: _ClassVar[int]
+    NODE_BLOCKS_FIELD_NUMBER: _ClassVar[int]
     leader: Manager
     session_id: str
     heartbeat_period_ms: int
@@ -114,7 +128,9 @@ class SessionMessage(_message.Message):
     reconnect_window_ms: int
     successor_address: str
     compatibility_level: str
-    def __init__(self, leader: _Optional[_Union[Manager, _Mapping]] = ..., session_id: _Optional[str] = ..., heartbeat_period_ms: _Optional[int] = ..., managers: _Optional[_Iterable[_Union[Manager, _Mapping]]] = ..., role: _Optional[_Union[NodeRole, str]] = ..., root_certificates: _Optional[bytes] = ..., renew_certificate: _Optional[bool] = ..., availability: _Optional[_Union[NodeAvailability, str]] = ..., trust_policy: _Optional[bytes] = ..., has_access_policy: _Optional[bool] = ..., reconnect_window_ms: _Optional[int] = ..., successor_address: _Optional[str] = ..., compatibility_level: _Optional[str] = ...) -> None: ...
+    address_pools: _containers.RepeatedScalarFieldContainer[str]
+    node_blocks: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, leader: _Optional[_Union[Manager, _Mapping]] = ..., session_id: _Optional[str] = ..., heartbeat_period_ms: _Optional[int] = ..., managers: _Optional[_Iterable[_Union[Manager, _Mapping]]] = ..., role: _Optional[_Union[NodeRole, str]] = ..., root_certificates: _Optional[bytes] = ..., renew_certificate: _Optional[bool] = ..., availability: _Optional[_Union[NodeAvailability, str]] = ..., trust_policy: _Optional[bytes] = ..., has_access_policy: _Optional[bool] = ..., reconnect_window_ms: _Optional[int] = ..., successor_address: _Optional[str] = ..., compatibility_level: _Optional[str] = ..., address_pools: _Optional[_Iterable[str]] = ..., node_blocks: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Manager(_message.Message):
     __slots__ = ("node_id", "address", "weight")

@@ -12,9 +12,12 @@ from agent.core.addresses import HostInterfaces, Interface
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import SwarmStatus
 from agent.health.monitor import HealthMonitor
+from agent.ports.ca import SourceAddress
 from agent.ports.manager_process import ManagerReady
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.node import NodeEnv, SwarmNode
+from api.errors import Unsupported
+from api.types.host_networks import HostNetworks
 from api.types.nodes import NodeDescription, NodeRole
 from api.types.swarm import SwarmJoinRequest
 from tests.fakes.certificates import FakeCertificates
@@ -34,6 +37,11 @@ REMOTE = "10.0.0.1:2377"
 JOIN = SwarmJoinRequest(RemoteAddrs=["10.0.0.1"], JoinToken="SWMTKN")
 
 
+async def no_host_networks() -> HostNetworks:
+    """Return the networks of a machine that has none."""
+    return HostNetworks()
+
+
 class SwarmHarness:
     """A `SwarmEnv` of fakes; the leader accepts every session."""
 
@@ -46,6 +54,9 @@ class SwarmHarness:
         self.leader = FakeManager()
         self.interfaces = [Interface("eth0", (ip_address("10.0.0.9"),))]
         self.source = ""
+        self.connected_source = ""
+        self.seen_by: dict[str, SourceAddress] = {}
+        self.down_links: set[str] = set()
         self.removed: list[str] = []
         self.env = SwarmEnv(
             membership=self.membership,
@@ -54,6 +65,11 @@ class SwarmHarness:
             clock=FakeClock(),
             host_interfaces=self._machine,
             find_source_address=self._source_towards,
+            find_connected_source=self._find_connected_source,
+            ask_source_address=self._ask_source_address,
+            list_addresses=self._list_addresses,
+            list_link_names=self._list_link_names,
+            host_networks=no_host_networks,
             describe=self._describe,
             new_node=self._new_node,
             remove_tasks=self._remove_tasks,
@@ -65,6 +81,20 @@ class SwarmHarness:
     async def _source_towards(self, remotes: Sequence[str]) -> str:
         assert [REMOTE] == [*remotes]
         return self.source
+
+    async def _find_connected_source(self, remotes: Sequence[str]) -> str:
+        return self.connected_source if remotes else ""
+
+    async def _ask_source_address(self, address: str, token: str) -> SourceAddress:
+        if address not in self.seen_by:
+            raise Unsupported("unknown method")
+        return self.seen_by[address]
+
+    async def _list_addresses(self) -> frozenset[str]:
+        return frozenset(str(ip) for interface in self.interfaces for ip in interface.addresses)
+
+    async def _list_link_names(self) -> frozenset[str]:
+        return frozenset(interface.name for interface in self.interfaces) | self.down_links
 
     async def _describe(self) -> NodeDescription:
         return NodeDescription(Hostname="here")
@@ -95,6 +125,8 @@ class SwarmHarness:
                 worker=idle_worker(FakeClock()),
                 overlays=idle_overlays(FakeClock()),
                 usage=idle_sampler(FakeClock()),
+                host_networks=no_host_networks,
+                set_address_ranges=lambda *_: None,
                 health=HealthMonitor(FakeClock(), lambda: 0.0),
                 access=AccessSync(AccessReplica()),
                 report_volumes=lambda _: asyncio.Event().wait(),

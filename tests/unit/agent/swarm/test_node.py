@@ -29,6 +29,7 @@ from tests.fakes.node_file import FakeNodeFile
 from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.relays import FakeRelays
 from tests.fakes.workers import follow_no_events, idle_worker, serve_idle_tunnel
+from tests.unit.agent.swarm.harness import no_host_networks
 from tests.unit.agent.waiting import until
 
 ADDRESSES = NodeAddresses("0.0.0.0:2377", "10.0.0.9:2377", "", "10.0.0.9")
@@ -68,6 +69,8 @@ class NodeHarness:
                 worker=idle_worker(self.clock),
                 overlays=idle_overlays(self.clock),
                 usage=idle_sampler(self.clock),
+                host_networks=no_host_networks,
+                set_address_ranges=lambda *_: None,
                 health=HealthMonitor(FakeClock(), lambda: 0.0),
                 access=AccessSync(AccessReplica()),
                 report_volumes=lambda _: asyncio.Event().wait(),

@@ -1,0 +1,189 @@
+"""Decide what happens when the machine loses one of the node's addresses.
+
+An address that Skep chose, or that was given as an interface name, follows its interface. An
+address that the user gave as such never changes: it may have become that of a NAT router.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from ipaddress import ip_address
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from agent.core.addresses import (
+    BadAddress,
+    HostInterfaces,
+    NodeAddresses,
+    detect_system_address,
+    is_usable,
+    join_host_port,
+    split_host_port,
+)
+from agent.core.node_state import AddressSources, KnownManager, SavedNodeState
+from api.types.node_health import NodeProblem
+
+_HELP = '"When an address changes" in docs/cluster-setup.md'
+
+
+class Machine(Struct, frozen=True, kw_only=True):
+    """The facts from which a lost address is chosen again.
+
+    addresses, link_names:  these include the interfaces that are down.
+    source:                 the address from which another manager is reached now; "" if none is.
+    """
+
+    host: HostInterfaces
+    addresses: Collection[str]
+    link_names: Collection[str]
+    source: str = ""
+
+
+def find_sources(
+    host: HostInterfaces, chosen: NodeAddresses, listen: str, advertise: str, data_path: str
+) -> AddressSources:
+    """Return the interfaces that the chosen addresses follow, given the user's flags."""
+    names = {interface.name for interface in host.interfaces}
+    listen_name, advertise_name, data_path_name = (
+        name if name in names else ""
+        for name in (
+            _get_host(listen.removeprefix("tcp://")),
+            _get_host(advertise or host.default_advertise),
+            data_path,
+        )
+    )
+    is_automatic = not advertise and not host.default_advertise
+    if is_automatic:
+        advertise_name = _find_interface(host, _get_host(chosen.advertise))
+    return AddressSources(
+        listen=listen_name,
+        advertise=advertise_name,
+        data_path=data_path_name,
+        is_automatic=is_automatic,
+    )
+
+
+def list_lost_addresses(state: SavedNodeState, addresses: Collection[str]) -> list[str]:
+    """Return the node's addresses that the machine once had, and has no more."""
+    sources, advertise = state.sources, _get_host(state.advertise)
+    own = [
+        advertise if sources.advertise or advertise == state.local else "",
+        state.data_path if sources.data_path or state.data_path == state.local else "",
+        _get_host(state.listen),
+    ]
+    return [
+        address
+        for address in dict.fromkeys(own)
+        if address and address not in addresses and is_usable(ip_address(address))
+    ]
+
+
+def choose_again(state: SavedNodeState, machine: Machine) -> SavedNodeState:
+    """Return the state with a successor for each lost address that has a certain one."""
+    lost, sources = list_lost_addresses(state, machine.addresses), state.sources
+
+    def follow(address: str, interface: str) -> str:
+        successor = _find_successor(machine, interface, address) if address in lost else ""
+        return successor or address
+
+    old_host = _get_host(state.advertise)
+    host = follow(old_host, sources.advertise)
+    if host in lost and sources.is_automatic and (elsewhere := _choose_elsewhere(state, machine)):
+        host = elsewhere
+        sources = replace(sources, advertise=_find_interface(machine.host, host))
+    advertise = _with_host(state.advertise, host)
+    old_listen = _get_host(state.listen)
+    listen = follow(old_listen, sources.listen)
+    return replace(
+        state,
+        listen=_with_host(state.listen, listen),
+        advertise=advertise,
+        data_path=follow(state.data_path, sources.data_path),
+        local={old_host: host, old_listen: listen}.get(state.local, state.local),
+        managers=tuple(
+            KnownManager(manager.node_id, advertise)
+            if manager.address == state.advertise
+            else manager
+            for manager in state.managers
+        ),
+        sources=sources,
+    )
+
+
+def list_other_managers(state: SavedNodeState) -> list[str]:
+    """Return the addresses of the known managers, without that of this node."""
+    return [manager.address for manager in state.managers if manager.address != state.advertise]
+
+
+def describe_lost_address(state: SavedNodeState, address: str, node_file: str) -> NodeProblem:
+    """Return the problem of an address for which `choose_again` has found no successor."""
+    sources = state.sources
+    interface = {
+        _get_host(state.listen): sources.listen,
+        state.data_path: sources.data_path,
+        _get_host(state.advertise): sources.advertise,
+    }[address]
+    reason = (
+        f"{interface} has no single address to take its place"
+        if interface
+        else "Skep changes only addresses that it is known to have chosen"
+    )
+    return NodeProblem(
+        reason="address-lost",
+        message=f"the machine no longer has the node's address {address}, and {reason}: give it "
+        f"the address back, or stop the daemon, replace the address in {node_file}, and start it "
+        f"({_HELP})",
+    )
+
+
+def describe_pending_restart(address: str) -> NodeProblem:
+    """Return the problem of a manager that keeps a lost address, because a restart locks it."""
+    return NodeProblem(
+        reason="address-lost",
+        message=f"the machine no longer has the node's address {address}, and the change would "
+        "lock this manager: restart the daemon, and run `docker swarm unlock`",
+    )
+
+
+def _find_successor(machine: Machine, name: str, lost: str) -> str:
+    """Return the interface's address of the same family; "" if there is none, or a choice."""
+    candidates = [
+        str(address)
+        for interface in machine.host.interfaces
+        if interface.name == name
+        for address in interface.addresses
+        if is_usable(address) and address.version == ip_address(lost).version
+    ]
+    if machine.source in candidates:
+        return machine.source
+    return candidates[0] if len(candidates) == 1 else ""
+
+
+def _choose_elsewhere(state: SavedNodeState, machine: Machine) -> str:
+    """Return an address on another interface, or "".
+
+    An interface may only be late, or briefly without its lease. So another one needs proof: it
+    reaches a manager, or the only manager's interface no longer exists.
+    """
+    address = machine.source
+    if not list_other_managers(state) and state.sources.advertise not in machine.link_names:
+        try:
+            address = str(detect_system_address(machine.host))
+        except BadAddress:
+            return ""
+    is_same_family = (":" in address) == (":" in _get_host(state.advertise))
+    return address if address and is_same_family and is_usable(ip_address(address)) else ""
+
+
+def _find_interface(host: HostInterfaces, address: str) -> str:
+    names = (link.name for link in host.interfaces if address in map(str, link.addresses))
+    return next(names, "")
+
+
+def _get_host(address: str) -> str:
+    return split_host_port(address, 0)[0]
+
+
+def _with_host(address: str, host: str) -> str:
+    return join_host_port(host, split_host_port(address, 0)[1])

@@ -1,0 +1,46 @@
+"""Tell the machine's own networks from those of its containers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from ipaddress import ip_network
+
+from api.addresses import overlaps
+from api.subnet_choice import contains, is_default_route, summarize_subnets
+from api.types.host_networks import MAX_HOST_NETWORKS, HostNetworks
+
+_LOCAL_BLOCKS = ("127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/4", "::1/128", "fe80::/10", "ff00::/8")
+
+
+def build_host_networks(
+    addresses: Iterable[str], routes: Iterable[str], bridge_subnets: Sequence[str]
+) -> HostNetworks:
+    """Return the networks of these addresses and routes, which are in CIDR form.
+
+    The subnets of the engine's bridges are listed apart, without the routes into them.
+    """
+    excluded = [*_LOCAL_BLOCKS, *bridge_subnets]
+    subnets = _select(addresses, excluded)
+    return HostNetworks(
+        subnets=subnets,
+        routes=_select(set(routes).difference(subnets), excluded),
+        bridges=summarize_subnets(bridge_subnets, MAX_HOST_NETWORKS),
+    )
+
+
+def has_moved(old: HostNetworks | None, new: HostNetworks | None) -> bool:
+    """Return whether the change is worth a new session. Bridges come and go too often for that."""
+    return (old and (old.subnets, old.routes)) != (new and (new.subnets, new.routes))
+
+
+def _select(cidrs: Iterable[str], excluded: Sequence[str]) -> tuple[str, ...]:
+    """Return the networks outside `excluded`. Narrow ones inside wide ones stay, if they fit."""
+    selected = {
+        subnet
+        for subnet in {str(ip_network(cidr, strict=False)) for cidr in set(cidrs)}
+        if not is_default_route(subnet)
+        and not (overlaps(subnet, excluded) and any(contains(other, subnet) for other in excluded))
+    }
+    if len(selected) > MAX_HOST_NETWORKS:
+        return summarize_subnets(selected, MAX_HOST_NETWORKS)
+    return tuple(sorted(selected))

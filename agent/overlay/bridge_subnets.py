@@ -1,0 +1,61 @@
+"""Keep the node's own bridges apart from the swarm's subnets and from other nodes' addresses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from api.addresses import overlaps
+from api.subnet_choice import contains
+from api.types.node_health import NodeProblem
+from engine.networks.dns_names import GWBRIDGE
+from engine.networks.env import NetworksEnv
+from engine.networks.record import NetworkRecord
+
+
+class BridgeSubnets:
+    """Passes the swarm's address ranges to the engine, and finds bridges that hide other nodes."""
+
+    def __init__(self, env: NetworksEnv) -> None:
+        self._store = env.store
+        self._node_blocks: Sequence[str] = ()
+        self._own_address = ""
+
+    def set_ranges(self, pools: Sequence[str], node_blocks: Sequence[str], own: str) -> None:
+        """Let new bridges avoid the swarm's pools and its nodes. `own` is this node's address."""
+        self._store.avoided_subnets[:] = [*pools, *node_blocks]
+        self._node_blocks, self._own_address = node_blocks, own
+
+    def list_problems(self) -> list[NodeProblem]:
+        """Return a problem for each bridge whose subnet contains another node's address."""
+        return [*diagnose_bridges(self._store.all(), self._node_blocks, self._own_address)]
+
+
+def diagnose_bridges(
+    networks: Sequence[NetworkRecord], node_blocks: Sequence[str], own_address: str
+) -> Iterator[NodeProblem]:
+    """Yield the problems of bridges that contain a block of nodes' addresses."""
+    for network in networks:
+        for record in network.subnets if network.driver == "bridge" else ():
+            if not overlaps(record.subnet, node_blocks):
+                continue
+            block = next((block for block in node_blocks if contains(record.subnet, block)), "")
+            # A node that advertises its bridge's address has the other nodes in its containers.
+            if block and record.gateway != own_address:
+                yield NodeProblem(
+                    reason="bridge-hides-nodes",
+                    message=f"the subnet {record.subnet} of its network {network.name} contains "
+                    f"other nodes ({block}), so its containers cannot reach the machines there: "
+                    + _describe_remedy(network),
+                    is_error=False,
+                )
+
+
+def _describe_remedy(network: NetworkRecord) -> str:
+    if network.name == "bridge":
+        return 'set "bip" in daemon.json to another subnet, stop its containers, restart the daemon'
+    if network.name == GWBRIDGE:
+        return (
+            f"let the node leave the swarm, run `docker network rm {GWBRIDGE}` there, and join "
+            "again"
+        )
+    return "remove that network, and create it again without --subnet"

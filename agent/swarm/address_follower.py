@@ -1,0 +1,135 @@
+"""Follow the machine's addresses: restart the node with a new address, or report the lost one."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Never
+
+import structlog
+
+from agent.core.address_change import (
+    Machine,
+    choose_again,
+    describe_lost_address,
+    describe_pending_restart,
+    list_lost_addresses,
+    list_other_managers,
+)
+from agent.core.node_state import SavedNodeState
+from agent.core.swarm_status import ManagerPhase
+from agent.swarm.bootstrap import ResumeSwarm
+from agent.swarm.env import SwarmEnv
+from agent.swarm.unlock_key import fetch_unlock_key
+from api.errors import SkepError
+from api.types.node_health import NodeProblem
+from process.tasks import wait_first
+
+if TYPE_CHECKING:  # only a member of a swarm loads it
+    from agent.swarm.node import SwarmNode
+
+log = structlog.get_logger(__name__)
+
+_POLL_INTERVAL_S = 2.0
+_AUTOLOCK_TIMEOUT_S = 3.0
+
+
+async def update_saved_addresses(env: SwarmEnv, state: SavedNodeState) -> SavedNodeState:
+    """Return a resuming node's state with the machine's present addresses. It never fails."""
+    try:
+        machine = await _inspect_machine(env, source="")
+    except SkepError as error:
+        log.warning("swarm.addresses_not_checked", error=error.message)
+        return state
+    return await _save_change(env, state, choose_again(state, machine))
+
+
+async def follow_addresses(env: SwarmEnv) -> Never:
+    """Check the node's addresses whenever this machine is in a swarm, until cancelled."""
+    previous: frozenset[str] | None = None
+    while True:
+        await env.clock.sleep(_POLL_INTERVAL_S)
+        if (node := env.membership.node) is None or env.membership.lock.locked():
+            continue
+        try:
+            addresses = await env.list_addresses()
+            # An interface that is being configured loses and gains addresses in several steps.
+            if addresses == previous:
+                await check_addresses(env, node, addresses)
+            elif previous is not None:
+                node.check_description()
+            previous = addresses
+        except SkepError as error:
+            log.warning("swarm.addresses_not_checked", error=error.message)
+
+
+async def check_addresses(env: SwarmEnv, node: SwarmNode, addresses: frozenset[str]) -> None:
+    """Replace the node's lost addresses, or record them as problems. Errors: Internal."""
+    state = node.state
+    lost = list_lost_addresses(state, addresses)
+    path = str(env.file.directory / "node.json")
+    problems = [describe_lost_address(state, address, path) for address in lost]
+    if lost and state.sources.has_interface and state.pending is None:
+        source = await env.find_connected_source(list_other_managers(state))
+        machine = await _inspect_machine(env, source)
+        if choose_again(state, machine) != state:
+            if await _would_lock(env, node):
+                problems = [describe_pending_restart(address) for address in lost]
+            else:
+                await _restart(env, node, machine)
+                problems = []
+    _set_problems(env, problems)
+
+
+def _set_problems(env: SwarmEnv, problems: list[NodeProblem]) -> None:
+    for problem in problems:
+        if problem not in env.membership.address_problems:
+            log.warning("swarm.address_lost", reason=problem.message)
+    env.membership.address_problems = problems
+
+
+async def _inspect_machine(env: SwarmEnv, source: str) -> Machine:
+    return Machine(
+        host=await env.host_interfaces(),
+        addresses=await env.list_addresses(),
+        link_names=await env.list_link_names(),
+        source=source,
+    )
+
+
+async def _would_lock(env: SwarmEnv, node: SwarmNode) -> bool:
+    """Return whether a restart would lock a manager that still answers its clients."""
+    if env.has_auto_unlock or node.status.manager is not ManagerPhase.SERVING:
+        return False
+    try:
+        timeout = env.clock.sleep(_AUTOLOCK_TIMEOUT_S)
+        return bool(await wait_first(fetch_unlock_key(env.manager), timeout))
+    except SkepError:
+        return False
+
+
+async def _restart(env: SwarmEnv, node: SwarmNode, machine: Machine) -> None:
+    """Replace the node, as a restart of the daemon would. Its tasks keep running."""
+    async with env.membership.lock:
+        if env.membership.node is not node:
+            return
+        await node.pause()
+        await node.stop()
+        state = await _save_change(env, node.state, choose_again(node.state, machine))
+        successor = await env.new_node(state)
+        env.membership.replace_node(successor)
+        successor.start(ResumeSwarm())
+
+
+async def _save_change(env: SwarmEnv, old: SavedNodeState, new: SavedNodeState) -> SavedNodeState:
+    if new != old:
+        log.warning(
+            "swarm.address_changed",
+            before=old.advertise,
+            advertise=new.advertise,
+            listen=new.listen,
+            data_path=new.data_path,
+        )
+        try:
+            await env.file.save(new)
+        except SkepError as error:  # the next start makes the same choice
+            log.warning("swarm.address_not_saved", error=error.message)
+    return new
