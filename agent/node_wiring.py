@@ -61,6 +61,7 @@ from engine.containers.disconnect import disconnect
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
 from engine.overlay.gateway import close_gateway
+from engine.paths.report import list_broken_paths, probe_paths
 from engine.ports.attachments import NoAttachments
 from engine.wiring import Engine
 from pki.channels import Credentials, open_session_channel, open_upload_channel
@@ -98,6 +99,9 @@ def new_node(
         random,
     )
     health = HealthMonitor(clock, random)
+    health.set_path_source(
+        partial(list_broken_paths, engine.overlay), partial(probe_paths, engine.overlay)
+    )
     nodes: list[SwarmNode] = []  # filled below: the node and its overlays refer to each other
     overlays = OverlaySync(
         EngineOverlay(engine.overlay, list_interfaces),

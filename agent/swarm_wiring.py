@@ -61,6 +61,7 @@ with lazy_imports():
     from agent.routes import audit as audit_routes
     from agent.routes import cluster_volumes
     from agent.routes import compatibility as compatibility_routes
+    from agent.routes import health as health_routes
     from agent.routes import networks as network_routes
     from agent.routes import openapi as openapi_routes
     from agent.routes import swarm as swarm_routes
@@ -71,6 +72,7 @@ LAZY_ROUTES: LazyRoutes = {
     audit_routes: ("/skep/audit",),
     auth_routes: ("/access/*",),
     compatibility_routes: ("/skep/compatibility",),
+    health_routes: ("/skep/health",),
     network_routes: ("/networks*", "/skep/networks/*"),
     openapi_routes: ("/openapi.json",),
     swarm_routes: ("/swarm/*", "/cluster/restore"),

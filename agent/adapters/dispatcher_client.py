@@ -176,6 +176,7 @@ class _GrpcDispatcher:
             response.period_ms / 1000,
             tuple(response.counted_services),
             response.usage_period_ms / 1000,
+            response.time_ms * 1_000_000,
         )
 
     async def ping(self, timeout_s: float) -> None:
@@ -232,13 +233,14 @@ class _GrpcDispatcher:
         with _translate_unary_errors():
             await self._overlay.Report(request, timeout=_UPDATE_TIMEOUT_S)
 
-    async def report_health(self, session_id: str, report: HealthReport) -> None:
+    async def report_health(self, session_id: str, report: HealthReport) -> Mapping[str, str]:
         """Send this node's present faults."""
         request = wire.ReportHealthRequest(
             session_id=session_id, report=msgspec.msgpack.encode(report)
         )
         with _translate_unary_errors():
-            await self._stub.ReportHealth(request, timeout=_UPDATE_TIMEOUT_S)
+            response = await self._stub.ReportHealth(request, timeout=_UPDATE_TIMEOUT_S)
+        return dict(response.hostnames)
 
     async def wait_overlays_settled(
         self, session_id: str, timeout_s: float, task_id: str = ""

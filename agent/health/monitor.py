@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final, Never, TypeVar
 
 import structlog
+from msgspec.structs import replace
 
+from agent.health.clock_offset import ClockOffset
 from agent.ports.dispatcher import DispatcherClient
 from agent.ports.random_source import RandomSource
 from api.errors import SkepError
@@ -25,8 +27,9 @@ _BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
 class HealthMonitor:
     """Polls the sources of faults. A source returns what it already knows, and does no I/O.
 
-    spread_s: each report waits for a random part of this time, so that the nodes of a large
-              cluster do not all report the same dead peer at once.
+    spread_s:   each report waits for a random part of this time, so that the nodes of a large
+                cluster do not all report the same dead peer at once.
+    hostnames:  the names of the unreachable peers by their ids, as far as a leader has told them.
     """
 
     def __init__(self, clock: Clock, random: RandomSource) -> None:
@@ -36,6 +39,9 @@ class HealthMonitor:
         self._path_sources: dict[str, Callable[[], Iterable[BrokenPath]]] = {}
         self._probes: dict[str, Callable[[], Awaitable[Iterable[BrokenPath]]]] = {}
         self.spread_s = 0.0
+        self.hostnames: Mapping[str, str] = {}
+        self.clock_offset = ClockOffset()
+        self.add_problem_source("the clock", self.clock_offset.list_problems)
 
     def add_problem_source(
         self, name: str, list_problems: Callable[[], Iterable[NodeProblem]]
@@ -48,7 +54,7 @@ class HealthMonitor:
         list_broken: Callable[[], Iterable[BrokenPath]],
         probe_now: Callable[[], Awaitable[Iterable[BrokenPath]]] | None = None,
     ) -> None:
-        """Set the source of broken paths. `probe_now` sends packets at once, for `skep doctor`."""
+        """Set the source of broken paths. `probe_now` refreshes it at once, for `skep doctor`."""
         self._path_sources["the tunnels"] = list_broken
         if probe_now is not None:
             self._probes["the tunnels"] = probe_now
@@ -61,6 +67,17 @@ class HealthMonitor:
         return limit_report(
             HealthReport(broken_paths=tuple(paths), problems=(*problems, *failures))
         )
+
+    async def probe(self) -> HealthReport:
+        """Send packets through all tunnels now, and return the present faults."""
+        failures = []
+        for name, probe_now in self._probes.items():
+            try:
+                await probe_now()
+            except Exception as error:  # as in `_collect`
+                failures.append(describe_failed_check(name, error))
+        report = self.build_report()
+        return replace(report, problems=(*report.problems, *failures))
 
     async def run(self, dispatcher: DispatcherClient, session_id: str) -> Never:
         """Report each change during a session. A failure never ends it: older leaders refuse all.
@@ -75,7 +92,7 @@ class HealthMonitor:
                     await self._clock.sleep(self.spread_s * self._random())
                 report = self.build_report()
                 try:
-                    await dispatcher.report_health(session_id, report)
+                    self.hostnames = await dispatcher.report_health(session_id, report)
                 except SkepError as error:
                     log.debug("health.not_reported", error=error.message)
                     sent, failures = None, failures + 1  # the leader may have stored it anyway

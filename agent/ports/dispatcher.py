@@ -106,11 +106,13 @@ class HeartbeatReply(Struct, frozen=True):
     """The interval until the next heartbeat, and the services to count connections for.
 
     usage_period_s: the minimum time between two reports with samples.
+    leader_time_ns: the leader's wall clock; 0 from a leader before 0.4.0.
     """
 
     period_s: float
     counted_services: tuple[str, ...] = ()
     usage_period_s: float = 0.0
+    leader_time_ns: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,8 +188,11 @@ class DispatcherClient(Protocol):
         """Send the report of this node's gateway. Errors: Unsupported from an older manager."""
         ...
 
-    async def report_health(self, session_id: str, report: HealthReport) -> None:
-        """Send this node's present faults. Errors: SkepError, also from an older manager."""
+    async def report_health(self, session_id: str, report: HealthReport) -> Mapping[str, str]:
+        """Send this node's present faults; return the hostnames of their nodes, by id.
+
+        Errors:  SkepError, also from an older manager.
+        """
         ...
 
     async def wait_overlays_settled(

@@ -12,7 +12,7 @@ from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
 from agent.swarm.shared_call import SharedCall
 from api.errors import SkepError
-from api.types.swarm import PeerNode, SwarmInfo
+from api.types.swarm import MANAGER_TIMEOUT_MESSAGE, PeerNode, SwarmInfo
 
 _MANAGER_TIMEOUT_S = 3.0
 _LEADER_TIMEOUT_S = 1.5
@@ -78,7 +78,7 @@ class SwarmView:
                 return _parse_error_message(response.body)
             info = msgspec.json.decode(response.body, type=SwarmInfo)
         except (SkepError, TimeoutError, msgspec.MsgspecError) as error:
-            return str(error) or "the manager does not answer"
+            return str(error) or MANAGER_TIMEOUT_MESSAGE
         return msgspec.structs.replace(info, Error=info.Error or reason)
 
     async def _fetch_not_ready_reason(self) -> str:

@@ -20,6 +20,7 @@ from agent.core.addresses import split_host_port
 from agent.core.node_state import KnownManager, SavedNodeState
 from agent.core.peers import ManagerPeers
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
+from agent.health.diagnosis import DiagnosisEnv, diagnose
 from agent.health.monitor import HealthMonitor
 from agent.overlay.sync import OverlaySync
 from agent.ports.certificates import Certificates
@@ -44,6 +45,7 @@ from agent.tunnel.dialer import TunnelDialer
 from api.addresses import local_address
 from api.errors import SkepError, Unavailable
 from api.types.host_networks import HostNetworks
+from api.types.node_health import NodeProblem
 from api.types.nodes import NodeDescription, NodeRole
 from process.backoff import Backoff
 from process.clock import Clock
@@ -185,6 +187,23 @@ class SwarmNode:
     def data_path_address(self) -> str:
         """The address of this node's VXLAN tunnel endpoint."""
         return self.state.data_path or split_host_port(self.state.advertise, 0)[0]
+
+    async def diagnose(self, *, probes_paths: bool) -> list[NodeProblem]:
+        """Return the problems that this node sees, also without any manager."""
+        is_lost = self._has_session and not self._env.overlays.is_connected
+        env = DiagnosisEnv(
+            health=self._env.health,
+            clock=self._env.clock,
+            address=self.data_path_address,
+            manager_addresses=[
+                manager.address
+                for manager in self.state.managers
+                if manager.node_id != self.node_id
+            ],
+            check_port=self._env.dispatchers.check_port,
+            session_error=self._session_error if is_lost or not self._has_session else "",
+        )
+        return await diagnose(env, probes_paths=probes_paths)
 
     def is_own_manager(self, address: str) -> bool:
         """Return whether this node's own manager answers at an address."""
@@ -390,7 +409,10 @@ class SwarmNode:
         self, dispatcher: DispatcherClient, session_id: str, timeout_s: float
     ) -> float:
         connections, usage = self._env.overlays.connections, self._env.usage.take_report()
+        sent_ns = self._env.clock.now_ns()
         reply = await connections.send_heartbeat(dispatcher, session_id, timeout_s, usage)
+        offset = self._env.health.clock_offset
+        offset.record(sent_ns, self._env.clock.now_ns(), reply.leader_time_ns)
         self._env.usage.period_s = reply.usage_period_s
         return reply.period_s
 

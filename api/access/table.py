@@ -74,6 +74,7 @@ SKEP_OPERATIONS: Final = (
     Operation("GatewayStatus", "GET /cluster/gateway", "inspect", "cluster", LEADER_IF_REACHABLE, reach=FILTERED),
     Operation("TraefikConfiguration", "GET /cluster/traefik", "list", "service", MANAGER, reach=FILTERED),
     Operation("TraefikProvider", "GET /traefik", "list", "service", METRICS_PORT, reach=PUBLIC),
+    Operation("NodeHealthInspect", "GET /skep/health", "inspect", "node", DAEMON, reach=CLUSTER),
     Operation("NetworkDifferences", "GET /skep/networks/differences", "inspect", "network", DAEMON, reach=CLUSTER),
 
     Operation("NodeDrain", "POST /nodes/{id}/drain", "update", "node", LEADER),

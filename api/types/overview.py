@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Final
 
 from msgspec import Struct, field
 
 from api.types.hazards import Hazard
+
+MANAGER_SILENT: Final = "manager-silent"
+"""The reason of a node whose own manager runs, but does not answer."""
 
 
 class FindingLevel(StrEnum):
@@ -54,3 +58,9 @@ class Overview(Struct, frozen=True, kw_only=True):
     Problems: list[Finding]
     Changes: list[Finding]
     Hazards: list[Hazard] = field(default_factory=list)
+
+
+class NodeDiagnosis(Struct, frozen=True):
+    """The response to GET /skep/health: the problems that one node sees without any manager."""
+
+    Problems: list[Finding]

@@ -9,6 +9,9 @@ from msgspec import UNSET, Struct, UnsetType, field
 from api.types.nodes import TLSInfo
 from api.types.objects import Annotations, ClusterObject, Driver, Uint
 
+MANAGER_TIMEOUT_MESSAGE = "the manager does not answer"
+"""`Swarm.Error` of GET /info while the node's own manager hangs."""
+
 
 class LocalNodeState(StrEnum):
     """A node's state in its swarm; a locked manager waits for its key."""

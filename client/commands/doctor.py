@@ -13,17 +13,22 @@ from msgspec import Struct
 from api.compatibility import DOCTOR_EXPIRY
 from api.errors import SkepError
 from api.types.gateway_status import GatewayStatus
-from api.types.overview import Overview
+from api.types.overview import Finding, FindingLevel, Overview
+from api.types.swarm import MANAGER_TIMEOUT_MESSAGE
 from client.command import Command
 from client.command_table import import_node_module
 from client.connection.api_client import ApiClient, ErrorResponse, connect
 from client.connection.compatibility import is_withheld
+from client.connection.node_health import fetch_node_problems
 from client.core.diagnosis import (
     ClusterStatusView,
     SystemInfoView,
     diagnose_managers,
     diagnose_node,
     diagnose_secrets,
+    format_node_problem,
+    is_about_path,
+    is_known,
 )
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
@@ -52,8 +57,15 @@ def _run_doctor(args: argparse.Namespace) -> int:
 
 
 def _run_network_doctor(args: argparse.Namespace) -> int:
-    differences = _get_network_differences(connect(args))
-    return _print_problems(args, differences, "The networks match the managers' state.")
+    api = connect(args)
+    try:
+        problems = _get_network_differences(api)
+    except ErrorResponse as error:
+        if error.http_status < 500:
+            raise
+        problems = [f"the comparison failed: {error.message}"]
+    problems += _probe("paths", _diagnose_paths, api)
+    return _print_problems(args, problems, "The networks match the managers' state.")
 
 
 def _print_problems(args: argparse.Namespace, problems: Sequence[str], all_clear: str) -> int:
@@ -66,13 +78,20 @@ def _print_problems(args: argparse.Namespace, problems: Sequence[str], all_clear
 
 
 def _diagnose(api: ApiClient) -> list[str]:
-    info = api.get("/info", SystemInfoView)
-    problems = _probe("disk", _diagnose_data_root, api, info.DockerRootDir) + diagnose_node(
-        info.Swarm
-    )
-    if info.Swarm.ControlAvailable:
-        problems += _probe("managers", _diagnose_cluster, api)
-    return problems + _probe("network", _diagnose_networks, api)
+    """Run all probes. Errors: SkepError if the daemon cannot be reached at all."""
+    try:
+        info = api.get("/info", SystemInfoView)
+    except ErrorResponse as error:
+        if error.http_status in (401, 403):
+            raise
+        problems = [f"daemon: {error.message}"]
+    else:
+        problems = _probe("disk", _diagnose_data_root, api, info.DockerRootDir)
+        problems += diagnose_node(info.Swarm)
+        if info.Swarm.ControlAvailable and info.Swarm.Error != MANAGER_TIMEOUT_MESSAGE:
+            problems += _probe("managers", _diagnose_cluster, api)
+    problems += _probe("network", _diagnose_networks, api)
+    return problems + _probe("node", _diagnose_health, api, problems)
 
 
 def _probe(
@@ -134,13 +153,41 @@ def _diagnose_networks(api: ApiClient) -> list[str]:
         return []
 
 
+def _diagnose_health(api: ApiClient, known: Sequence[str]) -> list[str]:
+    """Return the errors that the daemon finds itself, apart from those that are known."""
+    findings = _fetch_permitted_problems(api)
+    for finding in findings:
+        if finding.Level is not FindingLevel.ERROR:
+            print_warning(format_node_problem(finding))
+    return [
+        format_node_problem(finding)
+        for finding in findings
+        if finding.Level is FindingLevel.ERROR and not is_known(finding, known)
+    ]
+
+
+def _fetch_permitted_problems(api: ApiClient) -> list[Finding]:
+    try:
+        return fetch_node_problems(api, probes_paths=True)
+    except ErrorResponse as error:
+        if error.http_status != 403:
+            raise
+        print_warning(f"the paths to other nodes are not checked: {error.message}")
+        return []
+
+
+def _diagnose_paths(api: ApiClient) -> list[str]:
+    return [f.Message for f in _fetch_permitted_problems(api) if is_about_path(f)]
+
+
 def _get_network_differences(api: ApiClient) -> list[str]:
     return api.get("/skep/networks/differences", list[str])
 
 
 DOCTOR = Command(
     description="Check a running node: its swarm session, managers, HTTP gateway, secrets and "
-    "networks; on the node itself, also its disk and certificate. Print a line for each problem, "
+    "networks; on the node itself, also its disk and certificate. It sends packets to the managers "
+    "and through the tunnels, and works without managers. Print a line for each problem, "
     "and exit with 1 if there is any.",
     examples=("skep doctor", "skep doctor -H ssh://admin@node2 --format json"),
     add_arguments=_add_arguments,
@@ -148,7 +195,8 @@ DOCTOR = Command(
 )
 NETWORK_DOCTOR = Command(
     description="Compare a node's tunnels, neighbour tables, virtual IPs and DNS names with the "
-    "managers' state. Print a line for each difference, and exit with 1 if there is any.",
+    "managers' state, and send packets through the tunnels. Print a line for each difference and "
+    "broken path, and exit with 1 if there is any.",
     examples=("skep network doctor", "skep network doctor -H ssh://admin@node2"),
     add_arguments=_add_arguments,
     run=_run_network_doctor,

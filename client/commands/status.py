@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, wait
+from contextvars import copy_context
+from functools import partial
+from http import HTTPStatus
+from threading import Thread
 
-from api.types.overview import Finding, Overview
+from api.errors import SkepError
+from api.types.overview import MANAGER_SILENT, Finding, Overview
 from api.types.overview import FindingLevel as Level
 from client.command import Command
-from client.connection.api_client import connect
+from client.connection.api_client import ApiClient, ErrorResponse, connect
+from client.connection.node_health import fetch_node_problems
+from client.core.diagnosis import add_node_problems
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
 from client.output.hazards import print_hazards
@@ -22,6 +30,11 @@ _COLORS: Mapping[Level, Color] = {
 }
 _MAX_HAZARDS = 5
 _LEVEL_WIDTH = max(map(len, Level))
+_SLOW_ANSWER_S = 1.0
+_HANGING_MANAGER_S = 3.0  # more, after the daemon has found its manager silent
+_NO_OVERVIEW = Overview(
+    IsStale=True, Nodes=0, Services=0, Counts=dict.fromkeys(Level, 0), Problems=[], Changes=[]
+)
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -30,7 +43,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _show_status(args: argparse.Namespace) -> int:
-    overview = connect(args).get("/cluster/overview", Overview)
+    overview = _fetch_overview(connect(args))
     failing = (Level.ERROR, Level.WARNING) if args.strict else (Level.ERROR,)
     names = dict.fromkeys(_format_object(f) for f in overview.Problems if f.Level in failing)
     if not args.quiet and not args.format:
@@ -43,7 +56,56 @@ def _show_status(args: argparse.Namespace) -> int:
     return ExitCode.HALTED if overview.Counts[Level.WAITING] else ExitCode.OK
 
 
+def _fetch_overview(api: ApiClient) -> Overview:
+    """Return the managers' overview. Without a leader, add the node's own view, or return that."""
+    request = _start_in_thread(partial(api.get, "/cluster/overview", Overview))
+    own = None
+    if not wait([request], _SLOW_ANSWER_S).done:
+        own = _fetch_own_problems(api)
+        is_hanging = any(finding.Reason == MANAGER_SILENT for finding in own)
+        if is_hanging and not wait([request], _HANGING_MANAGER_S).done:
+            return add_node_problems(_NO_OVERVIEW, own)
+    try:
+        overview = request.result()
+    except ErrorResponse as error:
+        if error.http_status != HTTPStatus.SERVICE_UNAVAILABLE:
+            raise
+        own = _fetch_own_problems(api) if own is None else own
+        if not any(finding.Level is Level.ERROR for finding in own):
+            raise
+        print_error(f"skep status: {error.message}")
+        return add_node_problems(_NO_OVERVIEW, own)
+    if not overview.IsStale:
+        return overview
+    return add_node_problems(overview, _fetch_own_problems(api) if own is None else own)
+
+
+def _fetch_own_problems(api: ApiClient) -> list[Finding]:
+    try:
+        return fetch_node_problems(api, probes_paths=False)
+    except SkepError:
+        return []  # the user may lack the right; the managers' answer stands by itself
+
+
+def _start_in_thread(fetch: Callable[[], Overview]) -> Future[Overview]:
+    """Call `fetch` in a thread that, unlike an executor's, does not delay the exit."""
+    future: Future[Overview] = Future()
+
+    def run() -> None:
+        try:
+            future.set_result(fetch())
+        except BaseException as error:
+            future.set_exception(error)
+
+    Thread(target=copy_context().run, args=(run,), daemon=True).start()
+    return future
+
+
 def _format_overview(overview: Overview) -> Iterator[str]:
+    if overview.IsStale and not overview.Nodes:
+        yield colored("No manager answers here, so this is only the node's own view.", "red")
+        yield from _format_section("wrong", overview.Problems, len(overview.Problems))
+        return
     yield f"Nodes: {overview.Nodes}. Services: {overview.Services}."
     if any(problem.Reason == "leader-unreachable" for problem in overview.Problems):
         yield colored("This manager does not reach the leader, so the rest may be stale.", "red")
@@ -75,7 +137,7 @@ def _format_object(finding: Finding) -> str:
 
 STATUS = Command(
     description="Show what is wrong in the cluster and what is changing, each with the command to "
-    "run next. It also works without a leader.\n\n"
+    "run next. Without a leader, and on a worker, it shows the problems that the node sees.\n\n"
     "Exit with 1 if there is an error; otherwise with 3 if a change waits for your decision.",
     examples=("skep status", "skep status -q --strict", "skep status --format json"),
     add_arguments=_add_arguments,

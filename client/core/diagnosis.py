@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from api.types.overview import FindingLevel, Overview
+from api.path_remedies import PATH_REASONS
+from api.types.overview import Finding, FindingLevel, Overview
 from api.types.swarm import LocalNodeState
 
 _MIN_FREE_BYTES = 1 << 29
@@ -15,6 +18,7 @@ _MIN_FREE_BYTES = 1 << 29
 # node has been offline, or its renewals have been rejected, for weeks.
 _EXPIRY_MARGIN = timedelta(days=7)
 _EXPIRY_MARGIN_FRACTION = 0.15
+_OPEN_PORT = ": start its daemon, or open TCP to "
 
 
 class SwarmInfoView(Struct, frozen=True):
@@ -37,6 +41,7 @@ class MemberStatusView(Struct, frozen=True):
 
     Hostname: str
     IsReachable: bool
+    Address: str = ""
     AutoUnlockError: str = ""
     Error: str = ""
 
@@ -71,6 +76,7 @@ def diagnose_managers(cluster: ClusterStatusView) -> list[str]:
     """Report unreachable managers, failures of automatic unlocking, and a lost quorum."""
     problems = [
         f"manager {member.Hostname}: {member.Error or 'it does not answer'}"
+        + (_OPEN_PORT + member.Address if member.Address else "")
         for member in cluster.Members
         if not member.IsReachable
     ]
@@ -83,6 +89,40 @@ def diagnose_managers(cluster: ClusterStatusView) -> list[str]:
         problems
         if cluster.HasQuorum
         else ["managers: there is no quorum, nothing can change", *problems]
+    )
+
+
+def is_about_path(finding: Finding) -> bool:
+    """Return whether a node's finding is about a tunnel to another node."""
+    return finding.Reason in PATH_REASONS.values()
+
+
+def is_known(finding: Finding, problems: Sequence[str]) -> bool:
+    """Return whether another probe has already reported a problem that the node has found."""
+    if finding.Reason == "no-session":
+        return any(problem.startswith("swarm: ") for problem in problems)
+    if finding.Reason == "manager-unreachable":
+        addresses = (problem.partition(_OPEN_PORT)[2] for problem in problems)
+        return any(f" {address} " in finding.Message for address in addresses if address)
+    return any(finding.Message in problem for problem in problems)
+
+
+def format_node_problem(finding: Finding) -> str:
+    """Return the line for a problem that the node has found itself."""
+    return f"{'network' if is_about_path(finding) else finding.Reason}: {finding.Message}"
+
+
+def add_node_problems(overview: Overview, findings: Sequence[Finding]) -> Overview:
+    """Return an overview with a node's own findings, apart from those that repeat `no-leader`."""
+    if any(problem.Reason in ("no-leader", "leader-unreachable") for problem in overview.Problems):
+        findings = [f for f in findings if f.Reason not in ("no-session", "manager-unreachable")]
+    levels = Counter(finding.Level for finding in findings)
+    return replace(
+        overview,
+        Counts={level: count + levels[level] for level, count in overview.Counts.items()},
+        Problems=sorted(
+            [*overview.Problems, *findings], key=lambda f: f.Level is not FindingLevel.ERROR
+        ),
     )
 
 

@@ -204,6 +204,12 @@ class AgentSessions:
             self.stats.slow_down(now_s)
         self.stats.record(self._store.view(), node_id, report, now_s)
 
+    def list_peer_hostnames(self, node_id: str) -> dict[str, str]:
+        """Return the names of the nodes that a node cannot reach, by their ids."""
+        report, nodes = self.health.latest.get(node_id), self._store.view().nodes
+        peers = (nodes.get(path.node_id) for path in (report.broken_paths if report else ()))
+        return {peer.id: peer.display_name for peer in peers if peer is not None}
+
     def mark_disconnected(self, node_id: str, session_id: str) -> None:
         """Record that a session's connection broke; the agent must reconnect within a grace period.
 

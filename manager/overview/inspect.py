@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
+import structlog
 from msgspec.structs import replace
 
 from api.access.unrestricted import UNRESTRICTED
@@ -20,6 +22,8 @@ from manager.relay.cut_off import explain_cut_off
 from manager.summaries.index_cache import TaskIndexCache
 from manager.trust.admission import list_mirrors
 
+log = structlog.get_logger(__name__)
+
 
 async def inspect_cluster(
     env: ClusterEnv,
@@ -34,23 +38,45 @@ async def inspect_cluster(
     monitor, health = env.rollout_monitor(), env.health()
     policy = get_access_policy(env.store.view())
     providers = [] if policy is None else policy.Providers
+    failures: dict[str, str] = {}
     has_leader = status.HasQuorum and not is_stale
     observed = Observations(
         has_leader=has_leader,
-        cut_off_message="" if has_leader else await explain_cut_off(manager),
-        voters=[Voter(m.Hostname or m.NodeID, m.IsReachable) for m in status.Members if m.IsVoter],
+        voters=[
+            Voter(m.Hostname or m.NodeID, m.IsReachable, m.Address)
+            for m in status.Members
+            if m.IsVoter
+        ],
         overload_lags_s={
             m.Hostname or m.NodeID: m.LagSeconds for m in status.Members if m.IsOverloaded
         },
-        autoscalers=list_autoscalers(env),
         gateway_reports=None if monitor is None else dict(monitor.reports.latest),
         health_reports={} if health is None else dict(health.latest),
         audit_problems=audit_problems if env.rights is UNRESTRICTED else (),
-        registry_mirrors=await list_mirrors(env),
         provider_failures={p.Name: env.id_tokens.get_failure(p) for p in providers},
+        sees_whole_cluster=env.rights is UNRESTRICTED
+        or env.rights.get_stacks("inspect", "cluster") is UNRESTRICTED,
+        failed_checks=failures,
     )
+    if not has_leader:
+        with _record_failure("the other managers", failures):
+            observed = replace(observed, cut_off_message=await explain_cut_off(manager))
+    with _record_failure("autoscaling", failures):
+        observed = replace(observed, autoscalers=list_autoscalers(env))
+    with _record_failure("registry mirrors", failures):
+        observed = replace(observed, registry_mirrors=await list_mirrors(env))
     view, now_ns = env.store.view(), manager.clock.now_ns()
     if await indexes.try_update(env.store):
         async with indexes.open(env.store) as (view, index):
             observed = replace(observed, slot_counts=index.count_slots(view.services.scan()))
     return await asyncio.to_thread(build_overview, view, observed, now_ns)
+
+
+@contextmanager
+def _record_failure(subject: str, failures: dict[str, str]) -> Iterator[None]:
+    """Turn an error into a finding, so that it hides no others."""
+    try:
+        yield
+    except Exception as error:
+        log.exception("overview.check_failed", subject=subject)
+        failures[subject] = str(error) or type(error).__name__

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TypeVar
@@ -105,6 +106,7 @@ class DispatcherService:
         return HeartbeatResponse(
             period_ms=round(period_s * 1000),
             counted_services=sessions.connections.services,
+            time_ms=time.time_ns() // 1_000_000,
             usage_period_ms=round(sessions.stats.compute_node_period_s(node_id) * 1000),
         )
 
@@ -161,7 +163,7 @@ class DispatcherService:
         sessions, node_id = self._require_sessions(), caller().node_id
         sessions.attach(node_id, request.session_id)
         sessions.health.put(node_id, _decode_health(request.report))
-        return ReportHealthResponse()
+        return ReportHealthResponse(hostnames=sessions.list_peer_hostnames(node_id))
 
     def _require_sessions(self) -> AgentSessions:
         sessions = self._get_sessions()

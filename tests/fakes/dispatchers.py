@@ -162,10 +162,11 @@ class FakeManager:
         self.confirmed.append(sequence)
         self.draining.append(set(draining))
 
-    async def report_health(self, session_id: str, report: HealthReport) -> None:
+    async def report_health(self, session_id: str, report: HealthReport) -> dict[str, str]:
         if self.health_errors:
             raise self.health_errors.pop(0)
         self.health_reports.append(report)
+        return {path.node_id: f"host-{path.node_id}" for path in report.broken_paths}
 
     async def report_gateway(self, session_id: str, report: GatewayReport) -> None:
         """Record the report, or raise the next prepared error."""

@@ -29,6 +29,7 @@ class Voter(Struct, frozen=True):
 
     name: str
     is_reachable: bool
+    address: str = ""
 
 
 def check_quorum(
@@ -39,6 +40,8 @@ def check_quorum(
     reachable, quorum = len(voters) - len(missing), len(voters) // 2 + 1
     counts = f"{reachable} of {len(voters)} managers respond, and a quorum is {quorum}"
     counts += f"; unreachable: {join_names(missing)}" if missing else ""
+    if addresses := [voter.address for voter in voters if voter.address and not voter.is_reachable]:
+        counts += f"; start their daemons, or open TCP to {join_names(addresses)}"
     command = "skep cluster status"
     if cut_off_message:
         yield _CLUSTER.report(Level.ERROR, "leader-unreachable", cut_off_message, command)

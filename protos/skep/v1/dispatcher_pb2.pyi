@@ -51,8 +51,17 @@ class ReportHealthRequest(_message.Message):
     def __init__(self, session_id: _Optional[str] = ..., report: _Optional[bytes] = ...) -> None: ...
 
 class ReportHealthResponse(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("hostnames",)
+    class HostnamesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    HOSTNAMES_FIELD_NUMBER: _ClassVar[int]
+    hostnames: _containers.ScalarMap[str, str]
+    def __init__(self, hostnames: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class VolumesWatchRequest(_message.Message):
     __slots__ = ()

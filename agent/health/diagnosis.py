@@ -1,0 +1,90 @@
+"""The node's own view of what is wrong. It needs no manager."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from agent.core.addresses import split_host_port
+from agent.health.monitor import HealthMonitor
+from api.errors import SkepError
+from api.path_remedies import PATH_REASONS, describe_remedy
+from api.types.node_health import BrokenPath, HealthReport, NodeProblem
+from process.clock import Clock
+from process.tasks import wait_first
+
+_CONNECT_STEPS: Final = 6
+_STEP_S: Final = 0.5
+_MAX_NAMED_PEERS: Final = 3
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DiagnosisEnv:
+    """The node's state and its probes.
+
+    address:            the node's own address for tunnels.
+    manager_addresses:  host:port of the other managers.
+    check_port:         returns when host:port accepts a connection. Errors: SkepError.
+    session_error:      why the node has no session; "" if it has one.
+    """
+
+    health: HealthMonitor
+    clock: Clock
+    address: str
+    manager_addresses: Sequence[str]
+    check_port: Callable[[str], Awaitable[None]]
+    session_error: str
+
+
+async def diagnose(env: DiagnosisEnv, *, probes_paths: bool) -> list[NodeProblem]:
+    """Return the node's problems, after a connection to each manager."""
+    async with asyncio.TaskGroup() as group:
+        checks = [group.create_task(_check_manager(env, a)) for a in env.manager_addresses]
+        report = await env.health.probe() if probes_paths else env.health.build_report()
+    problems = [problem for check in checks for problem in check.result()]
+    if env.session_error:
+        message = f"it has no session with the leader, and gets no changes: {env.session_error}"
+        problems.append(NodeProblem(reason="no-session", message=message))
+    return [*problems, *describe_paths(report, env.address, env.health.hostnames), *report.problems]
+
+
+def describe_paths(
+    report: HealthReport, own_address: str, hostnames: Mapping[str, str]
+) -> list[NodeProblem]:
+    """Return one problem for all paths that have the same remedy."""
+    groups: dict[tuple[str, str], list[BrokenPath]] = {}
+    for path in report.broken_paths:
+        groups.setdefault((PATH_REASONS[path.fault], describe_remedy(path)), []).append(path)
+    problems = []
+    for (reason, remedy), paths in groups.items():
+        peers = ", ".join(
+            f"{hostnames.get(path.node_id, f'node {path.node_id}')} ({path.address})"
+            for path in paths[:_MAX_NAMED_PEERS]
+        )
+        if (other_count := len(paths) - _MAX_NAMED_PEERS) > 0:
+            peers += f" and {'at least ' if report.has_more_paths else ''}{other_count} more"
+        message = f"this node ({own_address}) cannot reach {peers}: {remedy}"
+        problems.append(NodeProblem(reason=reason, message=message))
+    return problems
+
+
+async def _check_manager(env: DiagnosisEnv, address: str) -> list[NodeProblem]:
+    try:
+        await wait_first(env.check_port(address), expire(env.clock))
+    except SkepError as error:
+        _, port = split_host_port(address, 0)
+        message = (
+            f"this node cannot reach the manager at {address} ({error.message}): check that it "
+            f"runs, and open TCP port {port} to it"
+        )
+        return [NodeProblem(reason="manager-unreachable", message=message)]
+    return []
+
+
+async def expire(clock: Clock) -> None:
+    """Fail after some seconds. They pass in steps, so a stall of this process counts as one."""
+    for _ in range(_CONNECT_STEPS):
+        await clock.sleep(_STEP_S)
+    raise SkepError("no answer")

@@ -1,0 +1,77 @@
+"""Decide which end of each broken path is at fault.
+
+A broken path has two ends, and neither can tell whose firewall drops the packets. The node with
+the most broken paths is blamed first, and then the next, until no broken path is left. So the
+nodes that remain reach each other, and some always remain.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from heapq import heapify, heappop, heappush
+
+from api.types.node_health import BrokenPath, HealthReport
+from api.types.nodes import NodeRole
+from api.types.tasks import TaskState
+from manager.core.objects.task import Task
+from manager.core.store.query import View
+
+BrokenLinks = dict[str, dict[str, BrokenPath]]
+"""The broken paths of each node by the id of their other end, whichever end reported them."""
+
+
+def build_links(
+    reports: Mapping[str, HealthReport], is_included: Callable[[BrokenPath], bool]
+) -> BrokenLinks:
+    """Return the included paths of the reports in both directions."""
+    links: BrokenLinks = {}
+    for node_id in sorted(reports):
+        for path in filter(is_included, reports[node_id].broken_paths):
+            links.setdefault(node_id, {}).setdefault(path.node_id, path)
+            links.setdefault(path.node_id, {}).setdefault(node_id, path)
+    return links
+
+
+def blame_nodes(view: View, links: BrokenLinks, node_count: int) -> dict[str, frozenset[str]]:
+    """Return the nodes at fault, each with the peers that it is cut off from.
+
+    node_count: the number of nodes that are up.
+    """
+    peers = {node_id: set(paths) for node_id, paths in links.items()}
+    ranks: dict[str, tuple[bool, bool]] = {}
+    heap: list[tuple[int, tuple[bool, ...], str]] = [(-len(peers[id_]), (), id_) for id_ in peers]
+    heapify(heap)
+    blamed = {}
+    while heap:
+        negative_count, rank, node_id = heappop(heap)
+        if not (remaining := peers[node_id]):
+            continue
+        if not rank or len(remaining) != -negative_count:
+            if node_id not in ranks:  # only now, since it visits the node's tasks
+                ranks[node_id] = _rank(view, node_id, len(links[node_id]), node_count)
+            heappush(heap, (-len(remaining), ranks[node_id], node_id))
+            continue
+        blamed[node_id] = frozenset(remaining)
+        for peer_id in remaining:
+            peers[peer_id].discard(node_id)
+        remaining.clear()
+    return blamed
+
+
+def has_overlay_address(task: Task) -> bool:
+    """Return whether a task depends on the tunnels between nodes."""
+    return any(network.addresses for network in task.networks)
+
+
+def _rank(view: View, node_id: str, broken_count: int, node_count: int) -> tuple[bool, bool]:
+    """Break a tie: the lower rank is blamed.
+
+    Nodes probe only the peers that they send to. So if a node serves, and others do not complain,
+    that speaks for it; the silence about an empty node says nothing.
+    """
+    node = view.nodes.get(node_id)
+    is_reached = broken_count < node_count - 1 and any(
+        task.status.State is TaskState.RUNNING and has_overlay_address(task)
+        for task in view.tasks.by(node=node_id)
+    )
+    return is_reached, node is not None and node.role is NodeRole.MANAGER
