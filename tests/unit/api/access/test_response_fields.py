@@ -22,6 +22,7 @@ MODULES_WITHOUT_RESPONSES = {
     "assignments",
     "connections",
     "gateway",
+    "node_health",
     "node_volumes",
     "overlay",
     "usage",

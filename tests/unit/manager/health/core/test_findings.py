@@ -26,7 +26,7 @@ def report_broken(pairs, fault=PathFault.BLOCKED, **fields):
 
 async def list_problems(reports, workers, *, down=(), serving=(), sees_whole_cluster=True):
     def create(tx):
-        tx.nodes.delete("m1")
+        tx.nodes.remove("m1")
         for node in map(worker_node, range(1, workers + 1)):
             status = NodeStatus(State=NodeState.DOWN) if node.id in down else node.status
             tx.nodes.create(replace(node, status=status))
