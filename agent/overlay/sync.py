@@ -86,6 +86,7 @@ class OverlaySync:
         self._unreleased: Counter[str] = Counter()  # the requested releases, by container id
         self._changed = Notifier()
         self._session: tuple[DispatcherClient, str] | None = None
+        self._is_stream_opening = False
         self._attaches_in_flight = 0
         self._awaiting_instance: set[tuple[str, str]] = set()
         self._no_attach_pending = asyncio.Event()
@@ -129,6 +130,12 @@ class OverlaySync:
                 return
 
     async def _query_settled(self, task_id: str) -> PropagationStatus | None:
+        if self._is_stream_opening:
+            # A node that returns may be told to stop a task before it knows the task's replacement.
+            await wait_first(
+                self._changed.wait_for(lambda: not self._is_stream_opening),
+                self._clock.sleep(_SETTLE_TIMEOUT_S),
+            )
         if self._session is None:
             return None
         dispatcher, session_id = self._session
@@ -304,7 +311,7 @@ class OverlaySync:
         await self._data_plane.apply(update, self._node_id())
 
     async def _watch_updates(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        failures = 0
+        failures, self._is_stream_opening = 0, True
         try:
             while not await self._apply_stream(
                 dispatcher, session_id, _RESYNC_BACKOFF.delay_s(failures, 0)
@@ -312,9 +319,10 @@ class OverlaySync:
                 failures += 1
         except Unsupported as error:
             log.warning("overlay.not_told", reason=error.message)
+            self._is_stream_opening = False
             await asyncio.get_running_loop().create_future()
         finally:
-            self._session = None
+            self._session, self._is_stream_opening = None, False
             self._changed.notify()
         raise SessionClosed
 
@@ -332,7 +340,7 @@ class OverlaySync:
         resync: asyncio.Future[None] | None = None
         try:
             while (update := await inbox.next()) is not None:
-                self._session = dispatcher, session_id
+                self._session, self._is_stream_opening = (dispatcher, session_id), False
                 self._changed.notify()
                 if not await self.apply_update(update) and resync is None:
                     resync = asyncio.ensure_future(self._close_later(inbox, resync_after_s))

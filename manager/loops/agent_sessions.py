@@ -27,6 +27,7 @@ from manager.core.dispatcher.session_info import (
     build_cluster_info,
     build_session_info,
 )
+from manager.core.dispatcher.sessions import compute_lost_grace_s
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.rollout.connections import ConnectionReports
@@ -39,7 +40,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.core.swarm_spec import DEFAULT_HEARTBEAT_NS
 from manager.health.core.reports import HealthReports
-from manager.loops.failure_detector import DISCONNECT_GRACE_S, FailureDetector, change_nodes
+from manager.loops.failure_detector import FailureDetector, change_nodes
 from manager.loops.host_networks import HostNetworkRecords
 from manager.overload.core.cluster_size import get_min_heartbeat_period_s, get_reconnect_window_s
 from manager.overload.core.retry_hints import MAX_RETRY_AFTER_S
@@ -98,7 +99,13 @@ class AgentSessions:
         self._clock = clock
         self.health = HealthReports()
         self._detector = FailureDetector(
-            store, clock, self.load.meter, unreachable_managers, is_host_up, self._end_streams
+            store,
+            clock,
+            self.load.meter,
+            self.health,
+            unreachable_managers,
+            is_host_up,
+            self._end_streams,
         )
         self._table = self._detector.table
         self._reconnect_window_s = 0.0
@@ -211,10 +218,7 @@ class AgentSessions:
         return {peer.id: peer.display_name for peer in peers if peer is not None}
 
     def mark_disconnected(self, node_id: str, session_id: str) -> None:
-        """Record that a session's connection broke; the agent must reconnect within a grace period.
-
-        The grace period is extended if the agent's host is still up.
-        """
+        """Record that a session's connection broke; the agent has a grace period to return."""
         self._detector.mark_disconnected(node_id, session_id)
 
     async def pause(self, node_id: str, session_id: str) -> None:
@@ -314,7 +318,7 @@ class AgentSessions:
         period_s = (configured_ns if configured_ns > 0 else DEFAULT_HEARTBEAT_NS) / _NS_PER_S
         self._table.change_period(max(period_s, get_min_heartbeat_period_s(len(view.nodes))))
         self._reconnect_window_s = get_reconnect_window_s(len(view.nodes))
-        self._table.lost_grace_s = DISCONNECT_GRACE_S + self._reconnect_window_s
+        self._table.lost_grace_s = compute_lost_grace_s(self.period_s) + self._reconnect_window_s
 
     async def _watch_store(self) -> None:
         """Notify the sessions of changes."""

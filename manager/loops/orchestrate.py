@@ -324,6 +324,7 @@ def is_equivalent_for_tasks(old: Node, new: Node) -> bool:
     """Return whether a node's change leaves its tasks alone, as its return to a new leader does."""
     return (
         is_up(old) is is_up(new)
+        and old.is_serving is new.is_serving
         and old.spec == new.spec
         and is_moving_tasks(old) is is_moving_tasks(new)
         and old.role is new.role

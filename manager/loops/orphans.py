@@ -1,4 +1,4 @@
-"""Mark tasks as ORPHANED when their node was removed, or has been down for 24 hours."""
+"""Mark tasks as ORPHANED when their node was removed, or has been out of reach for 24 hours."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from collections.abc import Callable
 import structlog
 from msgspec.structs import replace
 
-from api.types.nodes import NodeState
 from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
+from manager.core.orchestrator.view import is_up
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
@@ -54,7 +54,7 @@ class OrphanLoop:
         """
         self._deadlines_s = {}
         for node in view.nodes:
-            if node.status.State == NodeState.DOWN:
+            if _is_gone(node):
                 down_s = max(self._now_ns() - node.meta.updated_ns, 0) / _NS_PER_S
                 self._set_deadline(node.id, max(_DOWN_TIMEOUT_S - down_s, _MIN_DOWN_TIMEOUT_S))
         for node_id in view.list_keys(TASKS, "node"):
@@ -68,7 +68,7 @@ class OrphanLoop:
         node: Node = event.object
         if event.action is Action.REMOVE:
             self._deadlines_s[node.id] = self._clock.now_s()
-        elif node.status.State != NodeState.DOWN:
+        elif not _is_gone(node):
             self._deadlines_s.pop(node.id, None)
         elif node.id not in self._deadlines_s:
             self._set_deadline(node.id, _DOWN_TIMEOUT_S)
@@ -87,6 +87,10 @@ class OrphanLoop:
         self._deadlines_s[node_id] = self._clock.now_s() + delay_s
 
 
+def _is_gone(node: Node) -> bool:
+    return not is_up(node) and not node.is_serving
+
+
 def _may_still_be_running(task: Task) -> bool:
     return TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
 
@@ -96,7 +100,7 @@ def _build_orphan_change(node_id: str) -> Callable[[Transaction], int]:
 
     def change(tx: Transaction) -> int:
         node = tx.nodes.get(node_id)
-        if node is not None and node.status.State != NodeState.DOWN:
+        if node is not None and not _is_gone(node):
             return 0
         lost_tasks = [task for task in tx.tasks.by(node=node_id) if _may_still_be_running(task)]
         for task in lost_tasks:

@@ -17,11 +17,12 @@ from collections.abc import Iterable, Mapping
 from api.types.access import AccessScope
 from api.types.overlay import OverlayUpdate
 from manager.core.allocator.tasks import has_addresses
-from manager.core.dispatcher.node_status import is_awaited
+from manager.core.dispatcher.node_status import is_awaited, is_paused, is_unreachable
 from manager.core.dispatcher.overlay_assignments import OverlayAssignments
 from manager.core.dispatcher.overlay_networks import OverlayNetworks
 from manager.core.dispatcher.overlays import (
     DirtySet,
+    add_last_resorts,
     find_all_dirty,
     find_dirty_for_node,
     find_dirty_for_service,
@@ -34,6 +35,7 @@ from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
+from manager.core.orchestrator.view import is_down_but_serving
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
@@ -91,6 +93,7 @@ class OverlayLoop:
         self._next_round: _Round | None = None
         self._nodes_without_stream: set[str] = set()
         self._awaited_nodes: set[str] = set()
+        self._serving_down_nodes: set[str] = set()
         self._draining_counts: Counter[str] = Counter()
         self.drains = DrainTracker(store, clock, self._draining_counts.__getitem__)
 
@@ -106,9 +109,10 @@ class OverlayLoop:
         """Let the next round read everything, since changes may have been missed."""
         ingress_ids = (network.id for network in view.networks.scan() if network.spec.Ingress)
         self._ingress_id = next(ingress_ids, "")
-        self._nodes_without_stream = {node.id for node in view.nodes.scan()}
-        self._nodes_without_stream.difference_update(self._outboxes)
-        self._awaited_nodes = {node.id for node in view.nodes.scan() if is_awaited(node)}
+        for node_ids in (self._nodes_without_stream, self._awaited_nodes, self._serving_down_nodes):
+            node_ids.clear()
+        for node in view.nodes.scan():
+            self._record_node(node.id, node)
         self._open_round().is_resync = True
 
     def on_event(self, event: StoreEvent) -> None:
@@ -178,7 +182,7 @@ class OverlayLoop:
         while True:
             await self._open_rounds.wait_closed(round_number)
             # A node without a stream keeps routing traffic by its old state. So also wait for nodes
-            # that have yet to register with a new leader or to reconnect, unless they are down.
+            # that have yet to register with a new leader or to reconnect, if they are in reach.
             if not self._awaited_nodes and not any(
                 map(self._sessions.has, self._nodes_without_stream)
             ):
@@ -199,7 +203,7 @@ class OverlayLoop:
         self._sessions.attach(node_id, session_id, outbox.close)
         self._remove_outbox(node_id)
         self._outboxes[node_id] = outbox
-        self._nodes_without_stream.discard(node_id)
+        self._record_node(node_id, self._store.view().nodes.get(node_id))
         self._networks.subscribe(node_id, self._store.view())
         if self._has_read_store:
             outbox.add_round(0)  # the node may have missed any round
@@ -226,10 +230,17 @@ class OverlayLoop:
     def _record_node(self, node_id: str, node: Node | None) -> None:
         self._awaited_nodes.discard(node_id)
         self._nodes_without_stream.discard(node_id)
-        if node is not None and is_awaited(node):
-            self._awaited_nodes.add(node_id)
-        if node is not None and node_id not in self._outboxes:
+        self._serving_down_nodes.discard(node_id)
+        if is_down_but_serving(node):
+            self._serving_down_nodes.add(node_id)
+        if node is None or is_unreachable(node):
+            return
+        has_stream = node_id in self._outboxes
+        if not has_stream:
             self._nodes_without_stream.add(node_id)
+        # A node that is paused for its full disk still confirms its updates.
+        if is_awaited(node) and not (has_stream and is_paused(node)):
+            self._awaited_nodes.add(node_id)
 
     def _enqueue(self, dirty: Mapping[str, DirtySet], node_id: str = "") -> None:
         if dirty:
@@ -269,6 +280,7 @@ class OverlayLoop:
             for dirty in find_all_dirty(view, self._ingress_id):
                 current.add(dirty)
                 await time_slice.yield_if_over()
+        add_last_resorts(view, self._serving_down_nodes, current.dirty)
         node_ids: set[str] = set()
         for network_id, dirty_set in current.dirty.items():
             for readers in self._networks.refresh(view, network_id, dirty_set):

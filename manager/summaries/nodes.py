@@ -10,6 +10,7 @@ from api.types.summaries import NodeSelection, NodeSummary, SummaryPage
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.cluster.services.render import counts_as_running
+from manager.core.dispatcher.node_status import is_disconnected
 from manager.core.member import RaftMember
 from manager.core.objects.node import Node
 from manager.core.orchestrator.view import is_up
@@ -44,7 +45,8 @@ def _describe_member(member: RaftMember) -> str:
 
 def _has_problem(node: Node, statuses: Mapping[str, str]) -> bool:
     is_active = node.spec.Availability == NodeAvailability.ACTIVE
-    return not (is_up(node) and is_active) or statuses.get(node.id) == "unreachable"
+    is_connected = is_up(node) and not is_disconnected(node)
+    return not (is_connected and is_active) or statuses.get(node.id) == "unreachable"
 
 
 def _render(view: View, statuses: Mapping[str, str], node: Node) -> NodeSummary:

@@ -24,6 +24,7 @@ from api.tunnel_errors import REMEMBERED_EXECS, ExecInterrupted
 from api.types.nodes import NodeState
 from manager.cluster.tasks.render import to_api
 from manager.core.dispatcher.member_names import get_container_id
+from manager.core.dispatcher.node_status import is_unreachable
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.tunnel.core.references import is_task_reference, require_exec_task, require_task
@@ -135,6 +136,8 @@ class TunnelForwarder:
         try:
             if node is None or node.status.State == NodeState.DOWN:
                 raise Unavailable("it is down")
+            if is_unreachable(node):
+                raise Unavailable("it does not answer")
             return await while_connected(request, self._tunnels.open(task.node_id, head))
         except SkepError as error:
             kind = Conflict if isinstance(error, Conflict) else Unavailable

@@ -22,6 +22,7 @@ from manager.claims.core.homes import (
 )
 from manager.claims.core.mounts import describe_data
 from manager.core.dispatcher.network_members import is_member
+from manager.core.dispatcher.node_status import is_disconnected, is_lost
 from manager.core.objects.claim import Claim
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
@@ -198,12 +199,18 @@ def _describe_absence(node: Node | None) -> str:
     """Return why a claim's node takes no tasks; "" if it does."""
     if node is None:
         return "has left the swarm"
+    if node.status.State != NodeState.READY:
+        return _describe_state(node)
+    if node.spec.Availability == NodeAvailability.DRAIN:
+        return "is drained"
+    return "is paused" if node.spec.Availability == NodeAvailability.PAUSE else ""
+
+
+def _describe_state(node: Node) -> str:
+    if is_disconnected(node) or is_lost(node):
+        return "has lost its connection to the leader"
     if node.status.State == NodeState.DISCONNECTED:
         return "takes no new tasks while its daemon restarts or its disk is full"
     if node.status.State == NodeState.UNKNOWN:
         return "has not reported to the new leader yet"
-    if node.status.State != NodeState.READY:
-        return "is down"
-    if node.spec.Availability == NodeAvailability.DRAIN:
-        return "is drained"
-    return "is paused" if node.spec.Availability == NodeAvailability.PAUSE else ""
+    return "is down"

@@ -9,10 +9,14 @@ from api.types.objects import ObjectVersion
 from api.types.tasks import Task, TaskState, TaskStatus
 from manager.core.allocator.networks import is_address_visible
 from manager.core.cluster_network import find_network, network_to_api
+from manager.core.dispatcher.network_members import gets_traffic
+from manager.core.dispatcher.node_status import is_disconnected, is_unreachable
+from manager.core.objects.node import Node
 from manager.core.objects.task import Task as StoredTask
 from manager.core.orchestrator.update_reasons import get_blocked_reason
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
 from manager.core.store.query import View
+from manager.core.store.tables import slot_key
 from manager.secrets.reload.core.progress import get_reload_error
 from manager.secrets.vault.core.status import describe_task_problem
 from process.times import to_api_time
@@ -70,9 +74,27 @@ def get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
         error = (
             should_run
             and not task.status.Err
-            and (get_reload_error(task) or describe_task_problem(view, task.spec))
+            and (
+                _describe_lost_session(node)
+                or get_reload_error(task)
+                or describe_task_problem(view, task.spec)
+            )
         )
         return replace(task.status, Err=error) if error else task.status
     name = node.display_name
     reason = f"node {name} is down, and the task fits no other node"
+    if node.is_serving and gets_traffic(view, task):
+        is_replaced = task.slot and any(
+            other.id != task.id and other.desired_state <= TaskState.RUNNING
+            for other in view.tasks.by(slot=slot_key(task.service_id, task.slot))
+        )
+        reason = f"node {name} is down" if is_replaced else reason
+        reason += "; its container keeps its traffic for now"
     return replace(task.status, State=TaskState.PENDING, Err=reason)
+
+
+def _describe_lost_session(node: Node | None) -> str:
+    if node is None or not is_disconnected(node):
+        return ""
+    state = "does not answer" if is_unreachable(node) else "has lost its connection to the leader"
+    return f"node {node.display_name} {state}"

@@ -28,7 +28,7 @@ from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
-from manager.core.orchestrator.view import is_up
+from manager.core.orchestrator.view import is_up, may_get_traffic
 from manager.core.port_addresses import map_port_subnets
 from manager.core.rollout.traffic import (
     compute_target_weights,
@@ -54,11 +54,28 @@ def is_target(task: Task) -> bool:
     )
 
 
+def gets_traffic(view: View, task: Task) -> bool:
+    """Return whether a task is a target, and its node is within reach.
+
+    On a down node, no agent would notice that a task has failed, and a global service's task is
+    never replaced. So it is used only while the service has no task on a node that is up.
+    """
+    node = view.nodes.get(task.node_id)
+    if not is_target(task) or not may_get_traffic(node):
+        return False
+    if task.slot or is_up(node):
+        return True
+    others = map(view.tasks.require, view.tasks.list_ids(service=task.service_id))
+    return not any(
+        is_target(other) and is_up(peer := view.nodes.get(other.node_id)) and may_get_traffic(peer)
+        for other in others
+    )
+
+
 def is_target_of(view: View, task: Task, service_id: str, network_id: str) -> bool:
-    """Return whether a task is a target of a service on a network, and its node is up."""
+    """Return whether a task is a target of a service on a network, and gets traffic."""
     is_attached = any(network.network_id == network_id for network in task.networks)
-    is_eligible = is_attached and task.service_id == service_id and is_target(task)
-    return is_eligible and is_up(view.nodes.get(task.node_id))
+    return is_attached and task.service_id == service_id and gets_traffic(view, task)
 
 
 def has_early_targets(service: Service | None, network: Network) -> bool:
@@ -86,7 +103,8 @@ def list_early_targets(view: View, service: Service, network_id: str) -> list[Ta
         for task in sorted(view.tasks.by(service=service.id), key=lambda task: task.id)
         if is_starting(task)
         and any(network.network_id == network_id for network in task.networks)
-        and is_up(view.nodes.get(task.node_id))
+        and is_up(node := view.nodes.get(task.node_id))
+        and may_get_traffic(node)
     ]
 
 

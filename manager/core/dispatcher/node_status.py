@@ -1,4 +1,12 @@
-"""Update a node's status when its agent registers or disconnects."""
+"""Update a node's status when its agent registers or disconnects.
+
+    ready ──session lost──► disconnected ──time-out──► down, serving
+                                 │ out of reach             │ out of reach
+                                 ▼                          ▼
+                   disconnected, unreachable ──time-out──► down
+
+A registration makes any of them ready. orchestrator/view.py says what each means for tasks.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +21,13 @@ from manager.core.objects.node import Node
 HEARTBEAT_FAILURE = "heartbeat failure"
 HEARTBEAT_FAILURE_UNKNOWN = 'heartbeat failure for node in "unknown" state'
 PAUSED_MESSAGE = "the node takes no new tasks for now: its daemon restarts, or its disk is full"
+DISCONNECTED_MESSAGE = (
+    "the node has lost its connection to the leader: its tasks keep their traffic"
+)
+UNREACHABLE_MESSAGE = "the node does not answer: its tasks get no traffic, but are not replaced yet"
 LEADER_CHANGED_MESSAGE = 'Node moved to "unknown" state due to leadership change in cluster'
 LOST_MESSAGE = "heartbeat failure on many nodes at once: this node's tasks are not replaced yet"
+LOST_AND_UNREACHABLE_MESSAGE = f"{LOST_MESSAGE}, and get no traffic"
 OVERLOADED_MESSAGE = "the node's manager is the leader, and is overloaded"
 NO_MESH_PREFIX = "published ports do not reach other nodes: "
 _SEPARATOR = "; "
@@ -43,36 +56,70 @@ def mark_ready(node: Node, registration: Registration) -> Node:
         description=registration.description,
         status=NodeStatus(State=NodeState.READY, Addr=registration.address),
         data_path_address=registration.data_path_address or registration.address,
+        is_serving=False,
     )
 
 
-def mark_down(node: Node) -> Node:
-    """Return the node as DOWN because of a heartbeat timeout."""
+def mark_disconnected(node: Node) -> Node:
+    """Return the node as DISCONNECTED because its session is lost, unless it shows a reason."""
+    if node.status.State != NodeState.READY and node.status.Message != LEADER_CHANGED_MESSAGE:
+        return node
+    status = replace(node.status, State=NodeState.DISCONNECTED, Message=DISCONNECTED_MESSAGE)
+    return replace(node, status=status)
+
+
+def mark_unreachable(node: Node) -> Node:
+    """Return the node with its tasks withdrawn from traffic."""
+    if not is_live(node):
+        return _replace_if_changed(node, is_serving=False)
+    status = replace(node.status, State=NodeState.DISCONNECTED, Message=UNREACHABLE_MESSAGE)
+    return _replace_if_changed(node, status=status)
+
+
+def is_unreachable(node: Node) -> bool:
+    """Return whether the node is not down yet, but no other node reaches it."""
+    return node.status.Message in (UNREACHABLE_MESSAGE, LOST_AND_UNREACHABLE_MESSAGE)
+
+
+def is_disconnected(node: Node) -> bool:
+    """Return whether the node has lost its session unannounced, and is not down yet."""
+    return node.status.Message in (DISCONNECTED_MESSAGE, UNREACHABLE_MESSAGE)
+
+
+def mark_down(node: Node, *, is_serving: bool = False) -> Node:
+    """Return the node as DOWN because of a heartbeat timeout.
+
+    is_serving:  other nodes still reach its containers.
+    """
+    if node.status.State == NodeState.DOWN:
+        return node
     is_unknown = node.status.State == NodeState.UNKNOWN
     status = replace(
         node.status,
         State=NodeState.DOWN,
         Message=HEARTBEAT_FAILURE_UNKNOWN if is_unknown else HEARTBEAT_FAILURE,
     )
-    return node if node.status.State == NodeState.DOWN else replace(node, status=status)
+    return replace(node, status=status, is_serving=is_serving and not is_unreachable(node))
 
 
 def mark_left(node: Node) -> Node:
     """Return the node as DOWN because it has left the swarm."""
-    return replace(node, status=replace(node.status, State=NodeState.DOWN, Message="node left"))
+    status = replace(node.status, State=NodeState.DOWN, Message="node left")
+    return replace(node, status=status, is_serving=False)
 
 
 def mark_lost(node: Node) -> Node:
     """Return the node as UNKNOWN while it waits to be marked down: it keeps its tasks."""
     if not is_live(node):
         return node
-    status = replace(node.status, State=NodeState.UNKNOWN, Message=LOST_MESSAGE)
+    message = LOST_AND_UNREACHABLE_MESSAGE if is_unreachable(node) else LOST_MESSAGE
+    status = replace(node.status, State=NodeState.UNKNOWN, Message=message)
     return _replace_if_changed(node, status=status)
 
 
 def is_lost(node: Node) -> bool:
     """Return whether the node has timed out, and waits to be marked down."""
-    return node.status.Message == LOST_MESSAGE
+    return node.status.Message.startswith(LOST_MESSAGE)
 
 
 def mark_overloaded(node: Node, is_overloaded: bool) -> Node:
@@ -110,7 +157,7 @@ def mark_paused(node: Node) -> Node:
 
 def is_paused(node: Node) -> bool:
     """Return whether the node's agent has announced a restart."""
-    return node.status.State == NodeState.DISCONNECTED
+    return node.status.State == NodeState.DISCONNECTED and not is_disconnected(node)
 
 
 def is_live(node: Node) -> bool:
@@ -130,11 +177,11 @@ def mark_unknown(node: Node) -> Node:
 
 
 def is_awaited(node: Node) -> bool:
-    """Return whether a node is expected to reconnect after a restart or a leader change."""
+    """Return whether a node is expected to reconnect after a restart or a lost session."""
     has_leader_changed = (
         node.status.State == NodeState.UNKNOWN and node.status.Message == LEADER_CHANGED_MESSAGE
     )
-    return has_leader_changed or is_paused(node)
+    return has_leader_changed or is_paused(node) or node.status.Message == DISCONNECTED_MESSAGE
 
 
 def _replace_if_changed(node: Node, **changes: object) -> Node:

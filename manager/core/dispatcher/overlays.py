@@ -7,7 +7,7 @@ keeps them current, and overlay_assignments.py computes each node's updates.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from api.compose_labels import EARLY_NAMES, is_on
@@ -19,7 +19,7 @@ from manager.core.dispatcher.network_members import is_member, is_starting, is_t
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.view import is_up
+from manager.core.orchestrator.view import is_up, may_get_traffic
 from manager.core.store.query import View
 
 
@@ -83,8 +83,8 @@ def find_dirty_for_task(
 def find_dirty_for_node(view: View, old: Node | None, node: Node | None) -> dict[str, DirtySet]:
     """Return the objects that a node change makes dirty, by network id.
 
-    A node that moves takes its members along. A node that goes down or comes up removes or adds
-    its tasks as targets.
+    A node that moves takes its members along. A node that goes down, gets out of reach or returns
+    may remove or add its tasks as targets.
     """
     has_moved = old is None or node is None or old.data_path_address != node.data_path_address
     before, after = _list_node_members(old), _list_node_members(node)
@@ -92,7 +92,8 @@ def find_dirty_for_node(view: View, old: Node | None, node: Node | None) -> dict
     are_all_dirty = has_moved or is_up(old) is not is_up(node)  # a down node is no probe partner
     for network_id, member_id, _ in before | after if are_all_dirty else before ^ after:
         dirty.setdefault(network_id, DirtySet()).node_members.add(member_id)
-    if (changed := node or old) is None or (not has_moved and is_up(old) is is_up(node)):
+    has_same_targets = is_up(old) is is_up(node) and may_get_traffic(old) is may_get_traffic(node)
+    if (changed := node or old) is None or (not has_moved and has_same_targets):
         return dirty
     for task in view.tasks.by(node=changed.id):
         for network in task.networks:
@@ -102,6 +103,16 @@ def find_dirty_for_node(view: View, old: Node | None, node: Node | None) -> dict
             if task.service_id:
                 dirty_set.targets.setdefault(task.service_id, set()).add(task.id)
     return dirty
+
+
+def add_last_resorts(view: View, node_ids: Iterable[str], dirty: Mapping[str, DirtySet]) -> None:
+    """Add the global tasks of down nodes whose services are dirty: see `gets_traffic`."""
+    for node_id in node_ids:
+        for task in view.tasks.by(node=node_id):
+            for network in () if task.slot else task.networks:
+                dirty_set = dirty.get(network.network_id)
+                if dirty_set is not None and task.service_id in dirty_set.targets:
+                    dirty_set.targets[task.service_id].add(task.id)
 
 
 def _list_node_members(node: Node | None) -> set[tuple[str, str, tuple[str, ...]]]:

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping
 
 # Number of consecutive missed heartbeats after which a node counts as down.
 MAX_MISSED_HEARTBEATS = 3
+# From this period on, a broken connection has a timeout of its own: 12.5 s after the last contact
+# by default. That outlasts a cut of 10 s, and ends before Docker would have replaced a task.
+_MIN_TOLERANT_PERIOD_S = 5.0
+_LEAD_S = 2.5
+# How long it takes to notice that the host at the other end of a connection has fallen silent.
+_NOTICE_S = 2.0
 # If more than this number and this fraction of connections are broken, the fault is probably in
 # this manager or the network. Nodes are then marked down only by the heartbeat timeout, because
 # rescheduling all their tasks at once would only add load.
@@ -22,22 +28,28 @@ CROWD_TIMEOUTS = 2
 CONGESTED_TIMEOUTS = 10
 
 
+def compute_lost_grace_s(period_s: float) -> float:
+    """Return how long a node keeps its tasks once its host's silence has broken its connection."""
+    timeout_s = period_s * MAX_MISSED_HEARTBEATS
+    return timeout_s - _LEAD_S - _NOTICE_S if period_s >= _MIN_TOLERANT_PERIOD_S else timeout_s
+
+
 class SessionTable:
     """The agents' sessions, at most one per node.
 
     A session expires `MAX_MISSED_HEARTBEATS` periods after its last heartbeat, or `lost_grace_s`
-    after its connection broke, whichever comes first. A broken connection reveals a dead machine
-    much sooner than missed heartbeats, and the grace period lets a restarting agent reconnect.
+    after its connection broke, whichever comes first. Unless the period is short, the break counts
+    as a heartbeat, so that the outage that a node survives does not depend on its last heartbeat.
+    If the host still responds, the break was noticed at once, and the node has `_NOTICE_S` more.
 
-    A broken connection is ignored if the agent has announced a restart, if its host still responds
-    (only the daemon exited, and its containers still run), if many connections broke at once, or
-    if this manager is behind, so that agents may have given up on it.
+    The grace period does not apply if the agent has announced a restart, if many connections broke
+    at once, or if this manager is behind, so that agents may have given up on it.
     If many heartbeats are overdue on open connections, this manager is too slow to process them,
     and they count as received.
 
     After a leader change, nodes are *awaited*: they have no session, and must register within the
-    heartbeat timeout. That shrinks to `lost_grace_s` if the node is *suspected* because the manager
-    on it is unreachable too. A node that announced a restart to the previous leader is never
+    heartbeat timeout. That shrinks to the grace period if the node is *suspected* because its
+    manager is unreachable too. A node that announced a restart to the previous leader is never
     suspected, since its manager stops together with its daemon. While many nodes are awaited, each
     one that registers restarts the timeout of the others, which may be queued behind it.
 
@@ -55,6 +67,9 @@ class SessionTable:
         # By node, oldest heartbeat first: each event moves its node to the end.
         self._last_heartbeat: dict[str, float] = {}
         self._disconnected_since: dict[str, float] = {}
+        self._noticed_at_once: set[str] = set()
+        # As `_disconnected_since`, but also of paused nodes, and never restarted.
+        self._absent_since: dict[str, float] = {}
         self._paused: set[str] = set()
         self._awaited_since: dict[str, float] = {}
         self._last_progress_s = self._last_congestion_s = float("-inf")
@@ -83,15 +98,38 @@ class SessionTable:
         """Record a heartbeat; False when this is not the node's session."""
         if not self.is_current(node_id, session_id):
             return False
-        self._disconnected_since.pop(node_id, None)
-        del self._last_heartbeat[node_id]
-        self._last_heartbeat[node_id] = now_s
+        self._forget_absence(node_id)
+        self._restart_timeout(node_id, now_s)
         return True
 
     def mark_disconnected(self, node_id: str, session_id: str, now_s: float) -> None:
         """Record a broken connection; ignored when the node has another session."""
-        if self.is_current(node_id, session_id) and node_id not in self._paused:
-            self._disconnected_since.setdefault(node_id, now_s)
+        if not self.is_current(node_id, session_id) or node_id in self._absent_since:
+            return
+        self._absent_since[node_id] = now_s
+        if self.period_s >= _MIN_TOLERANT_PERIOD_S:
+            self._restart_timeout(node_id, now_s)
+        if node_id not in self._paused:
+            self._disconnected_since[node_id] = now_s
+
+    @property
+    def absent_since(self) -> Mapping[str, float]:
+        """The times since which nodes have had a broken connection, or have been suspected."""
+        return self._absent_since
+
+    def list_overdue(self, now_s: float) -> list[str]:
+        """Return the nodes that have been silent for most of their timeout."""
+        cutoff_s = now_s - self.period_s * OVERDUE_PERIODS
+        return [
+            *_list_expired_nodes(self._last_heartbeat, cutoff_s),
+            *_list_expired_nodes(self._awaited_since, cutoff_s),
+        ]
+
+    def is_mass_failure(self, node_ids: Collection[str]) -> bool:
+        """Return whether so many nodes fail that the fault is this manager's or the network's."""
+        return len(node_ids) > max(
+            MASS_FAILURE_COUNT, len(self._session_ids) * MASS_FAILURE_FRACTION
+        )
 
     def pause(self, node_id: str, session_id: str, now_s: float) -> bool:
         """Record that an agent is restarting; return False if the session is not current."""
@@ -100,13 +138,10 @@ class SessionTable:
         self._paused.add(node_id)
         return True
 
-    def mark_host_alive(self, node_id: str, session_id: str) -> None:
+    def mark_host_alive(self, node_id: str) -> None:
         """Record that a node's host responds, although the session's connection broke."""
-        if (
-            self.is_current(node_id, session_id)
-            and self._disconnected_since.pop(node_id, None) is not None
-        ):
-            self._paused.add(node_id)
+        if node_id in self._disconnected_since:
+            self._noticed_at_once.add(node_id)
 
     def excuse(self, node_id: str, until_s: float) -> None:
         """Keep a node from expiring before this time, or until it has a new session."""
@@ -114,9 +149,9 @@ class SessionTable:
 
     def remove(self, node_id: str) -> bool:
         """Delete a node's session; return whether it had one."""
-        for times in (self._last_heartbeat, self._disconnected_since, self._awaited_since):
+        for times in (self._last_heartbeat, self._awaited_since, self._excused_until):
             times.pop(node_id, None)
-        self._excused_until.pop(node_id, None)
+        self._forget_absence(node_id)
         self._paused.discard(node_id)
         return self._session_ids.pop(node_id, None) is not None
 
@@ -130,12 +165,14 @@ class SessionTable:
 
     def suspect(self, node_ids: Collection[str], now_s: float) -> None:
         """Mark these awaited nodes as probably dead, and clear the mark on the other nodes."""
-        for node_id in self._disconnected_since.keys() & self._awaited_since.keys():
+        for node_id in self._absent_since.keys() & self._awaited_since.keys():
             if node_id not in node_ids:
-                del self._disconnected_since[node_id]
-        for node_id in node_ids:
-            if node_id in self._awaited_since and node_id not in self._paused:
-                self._disconnected_since.setdefault(node_id, now_s)
+                self._forget_absence(node_id)
+        for node_id in self._awaited_since.keys() & node_ids:
+            self._absent_since.setdefault(node_id, now_s)
+            if node_id not in self._paused:
+                self._disconnected_since[node_id] = self._awaited_since[node_id]
+                self._noticed_at_once.add(node_id)
 
     def change_period(self, period_s: float) -> None:
         """Change the heartbeat period.
@@ -162,7 +199,7 @@ class SessionTable:
         overdue = [
             *_list_expired_nodes(self._last_heartbeat, cutoff_s),
             *(() if is_progressing else _list_expired_nodes(self._awaited_since, cutoff_s)),
-            *_list_expired_nodes(self._disconnected_since, now_s - self.lost_grace_s),
+            *(id_ for id_ in self._disconnected_since if self._get_grace_end_s(id_) <= now_s),
         ]
         expired = [
             node_id
@@ -175,22 +212,33 @@ class SessionTable:
 
     def next_expiry_s(self) -> float | None:
         """Return a time before which no session expires; None without sessions."""
-        limits = (
-            (self._last_heartbeat, self._timeout_s),
-            (self._awaited_since, self._timeout_s),
-            (self._disconnected_since, self.lost_grace_s),
+        timeouts_s = (
+            next(iter(times.values())) + self._timeout_s
+            for times in (self._last_heartbeat, self._awaited_since)
+            if times
         )
         return min(
-            (next(iter(times.values())) + limit_s for times, limit_s in limits if times),
-            default=None,
+            [*timeouts_s, *map(self._get_grace_end_s, self._disconnected_since)], default=None
         )
+
+    def _get_grace_end_s(self, node_id: str) -> float:
+        extra_s = _NOTICE_S if node_id in self._noticed_at_once else 0
+        return self._disconnected_since[node_id] + self.lost_grace_s + extra_s
+
+    def _restart_timeout(self, node_id: str, now_s: float) -> None:
+        del self._last_heartbeat[node_id]
+        self._last_heartbeat[node_id] = now_s
+
+    def _forget_absence(self, node_id: str) -> None:
+        self._absent_since.pop(node_id, None)
+        self._disconnected_since.pop(node_id, None)
+        self._noticed_at_once.discard(node_id)
 
     def _extend_on_mass_disconnect(self, now_s: float, *, is_behind: bool) -> None:
         """Restart the grace time of broken connections while this manager may be the cause."""
         lost = [node_id for node_id in self._disconnected_since if node_id in self._session_ids]
-        if is_behind or self._is_mass_failure(lost):
+        if is_behind or self.is_mass_failure(lost):
             for node_id in lost:
-                del self._disconnected_since[node_id]
                 self._disconnected_since[node_id] = now_s
 
     def _extend_on_mass_timeout(self, now_s: float) -> None:
@@ -201,15 +249,9 @@ class SessionTable:
             for node_id in overdue
             if node_id not in self._disconnected_since and node_id not in self._paused
         ]
-        if self._is_mass_failure(connected):
+        if self.is_mass_failure(connected):
             for node_id in connected:
-                del self._last_heartbeat[node_id]
-                self._last_heartbeat[node_id] = now_s
-
-    def _is_mass_failure(self, node_ids: Sequence[str]) -> bool:
-        return len(node_ids) > max(
-            MASS_FAILURE_COUNT, len(self._session_ids) * MASS_FAILURE_FRACTION
-        )
+                self._restart_timeout(node_id, now_s)
 
     @property
     def _timeout_s(self) -> float:

@@ -81,7 +81,8 @@ class Node(StoredObject, frozen=True, kw_only=True):
     `manager` is set while the node is a raft member. Leader and reachability change too often to be
     stored: query Raft for them. `networks` are the node's own attachments, such as the ingress
     network; `gateway_networks` are those of its HTTP gateway. `host_networks` are those of its
-    machine; None before schema 4, and for a node of an older release.
+    machine; None before schema 4, and for a node of an older release. `is_serving` is set while the
+    node is down, but other nodes still reach its containers.
     """
 
     spec: NodeSpec = field(default_factory=NodeSpec)
@@ -95,6 +96,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
     gateway_networks: list[TaskNetwork] = field(default_factory=list)
     drain: NodeDrain | None = None
     host_networks: HostNetworks | None = None
+    is_serving: bool = False
 
     @property
     def display_name(self) -> str:

@@ -267,8 +267,10 @@ class ServiceDraft:
             desired = TaskState.READY
         if self.view.rollout is not None and version is self.service:
             task = _with_port_timeout(task, self.view.rollout)
-        elif (drained_node_id and desired is TaskState.RUNNING) or (
-            is_replacement and self.view.waits_for_ports
+        elif (
+            (drained_node_id and desired is TaskState.RUNNING)
+            or (is_replacement and self.view.waits_for_ports)
+            or self._is_on_down_node(replaced_task_id)
         ):
             task = _with_port_timeout(task, None)
         self._slots = None
@@ -288,6 +290,10 @@ class ServiceDraft:
             ending_task_id=ending_task_id,
             replaced_task_id=replaced_task_id,
         )
+
+    def _is_on_down_node(self, task_id: str) -> bool:
+        task = self._tasks.get(task_id)
+        return task is not None and not is_up(self.nodes.get(task.node_id))
 
     def _get_template(self, version: Service) -> Task:
         """Return the task that new tasks of a version are copied from, so they share its values."""

@@ -6,6 +6,7 @@ from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import needs_update
 from manager.core.orchestrator.draft import ServiceDraft
+from manager.core.orchestrator.failover import may_stand_in
 from manager.core.orchestrator.move import is_move_in_progress
 from manager.drain.core.lifecycle import is_drain_replacement
 
@@ -14,14 +15,15 @@ def stop_duplicates(draft: ServiceDraft) -> None:
     """Stop all but one of a slot's running tasks.
 
     An old task and its replacement are not duplicates. They overlap during a start-first update,
-    while a task moves to another node for a drain or to balance the load, and when a lease ends.
+    while a task moves to another node for a drain or to balance the load, when a lease ends,
+    and while the old task's node is down, but serves.
     """
     for tasks in draft.slots().values():
         runnable = [task for task in tasks if draft.is_runnable(task)]
         if len(runnable) < 2:
             continue
         ending_ids = {task.ending_task_id for task in runnable}
-        runnable = [task for task in runnable if task.id not in ending_ids]
+        runnable = [t for t in runnable if t.id not in ending_ids and not may_stand_in(draft, t)]
         dirty = [task for task in runnable if _is_dirty(draft, task)]
         clean = [
             task

@@ -18,6 +18,7 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS
 from manager.core.orchestrator.draft import ServiceDraft, get_slot_key
+from manager.core.orchestrator.failover import may_overlap, may_stand_in
 from manager.core.orchestrator.restart import is_delayed
 from manager.core.orchestrator.view import is_refused_by_scheduler
 from manager.core.scheduler.filters import is_lack_of_room
@@ -77,7 +78,13 @@ def list_handovers(draft: ServiceDraft, tasks: list[Task]) -> list[tuple[Task, T
 
 
 def hand_over(draft: ServiceDraft) -> None:
-    """Stop the tasks whose replacements can start, within the budget. Drains stop their own."""
+    """Stop the tasks whose replacements can start, within the budget. Drains stop their own.
+
+    A down node cannot stop its task, which therefore serves until the replacement does.
+    """
+    for old, new in list_handovers(draft, draft.tasks):
+        if may_stand_in(draft, old) and may_overlap(draft, old) and can_start(draft, old, new):
+            draft.set_desired_state(new, TaskState.RUNNING)
     due = [
         old
         for old, new in list_handovers(draft, draft.tasks)
@@ -99,7 +106,7 @@ def can_start(draft: ServiceDraft, old: Task, new: Task) -> bool:
     if draft.is_held(new.spec_version):
         return False
     if _waits_for_cluster_volume(old, new):
-        return True
+        return not may_stand_in(draft, old)
     node = draft.nodes.get(new.node_id)
     is_prepared = new.status.State is TaskState.READY and not is_delayed(draft, new)
     return is_prepared and node is not None and node.status.State == NodeState.READY

@@ -4,6 +4,7 @@ An ended task is replaced according to its restart policy. A task is *displaced*
 down, drained or removed, and is then replaced regardless of its policy. If no other node is
 eligible, it stays assigned to the down node, where its container may still be running. Healthy
 tasks leave a drained node in their turn (drain/core/moves.py), and are displaced at its deadline.
+Tasks of a down node that other nodes still reach serve until they are replaced (failover.py).
 
 A replacement is created immediately in the same slot (replica), so that it is scheduled and pulls
 its image. It then waits in READY until `--restart-delay` has elapsed and the old task has stopped.
@@ -19,7 +20,8 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import SetWaitReason
 from manager.core.orchestrator.crash_loops import EARLY_EXIT_NS, count_crashes
 from manager.core.orchestrator.defaults import SECOND_NS, RestartSettings, restart_policy
-from manager.core.orchestrator.draft import ServiceDraft
+from manager.core.orchestrator.draft import ServiceDraft, get_slot_key
+from manager.core.orchestrator.failover import has_healthy_successor, may_stand_in
 from manager.core.orchestrator.move import is_move_in_progress
 from manager.core.orchestrator.view import (
     is_schedulable,
@@ -75,9 +77,20 @@ def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
         if not _needs_replacement(draft, task):
             has_live_task = True
             continue
+        if may_stand_in(draft, task) and not has_healthy_successor(draft, tasks):
+            if not has_live_task and not _has_failover_failed(draft, task, tasks[-1]):
+                reschedule(draft, task, TaskState.READY, task.id)
+            has_live_task = True
+            continue
         draft.set_desired_state(task, TaskState.SHUTDOWN)
         if not has_live_task:
             has_live_task = _replace(draft, task)
+
+
+def _has_failover_failed(draft: ServiceDraft, old: Task, last: Task) -> bool:
+    """Return whether a replacement has ended since the node went down, and may not restart."""
+    is_recent = last.meta.created_ns >= draft.nodes[old.node_id].meta.updated_ns
+    return is_recent and is_finished(last, draft.now_ns)
 
 
 def _is_moving(draft: ServiceDraft, tasks: list[Task]) -> bool:
@@ -186,7 +199,14 @@ def _is_displaced(draft: ServiceDraft, task: Task) -> bool:
     node = draft.nodes.get(task.node_id)
     if may_keep_tasks(node) or may_stay_during_drain(task, node):
         return False
+    if may_stand_in(draft, task) and _is_being_replaced(draft, task):
+        return True
     return not (is_temporarily_down(node) and _stays_on_down_node(draft, task))
+
+
+def _is_being_replaced(draft: ServiceDraft, task: Task) -> bool:
+    slot = draft.slots()[get_slot_key(task)]
+    return any(other.replaced_task_id == task.id and draft.is_runnable(other) for other in slot)
 
 
 def _stays_on_down_node(draft: ServiceDraft, task: Task) -> bool:
@@ -237,6 +257,9 @@ def _restart(draft: ServiceDraft, task: Task) -> None:
 def _get_replaced_task_id(draft: ServiceDraft, task: Task) -> str:
     """Return the task that still runs for a failed replacement, and so for its next attempt."""
     old = draft.find_replaced_task(task)
+    if old is None and task.replaced_task_id:
+        others = draft.slots()[get_slot_key(task)]
+        old = next((t for t in others if t.id != task.id and may_stand_in(draft, t)), None)
     return "" if old is None else old.id
 
 

@@ -29,6 +29,7 @@ from manager.core.orchestrator.actions import RollBack, SetUpdateStatus
 from manager.core.orchestrator.defaults import UpdateSettings, get_service_policy
 from manager.core.orchestrator.dirty import needs_update
 from manager.core.orchestrator.draft import ServiceDraft, slot_order
+from manager.core.orchestrator.failover import may_stand_in
 from manager.core.orchestrator.handover import (
     can_start,
     explain_wait,
@@ -189,7 +190,8 @@ def _cancel_replacements_of_other_order(draft: ServiceDraft) -> None:
     if not any(t.replaced_task_id or is_refused_by_scheduler(t) for t in draft.tasks):
         return
     for slot in _classify_slots(draft).values():
-        for task in slot.clean if slot.dirty else ():
+        is_failover = any(may_stand_in(draft, task) for task in slot.dirty)
+        for task in slot.clean if slot.dirty and not is_failover else ():
             is_stop_first = bool(task.replaced_task_id)
             is_waiting = is_stop_first or is_refused_by_scheduler(task)
             if is_waiting and is_stop_first is is_start_first and not task.drained_node_id:

@@ -1,4 +1,14 @@
-"""The input of an orchestrator: one service, its tasks, and the nodes."""
+"""The input of an orchestrator: one service, its tasks, and the nodes.
+
+A node's state answers three questions, each in one function:
+
+| the node is                  | `is_schedulable` | `may_get_traffic` | `may_keep_tasks` |
+| ready                        | yes              | yes               | yes              |
+| disconnected, or unknown     | no               | yes               | yes              |
+| disconnected and unreachable | no               | no                | yes              |
+| down, but serving            | no               | yes               | no: failover.py  |
+| down                         | no               | no                | no               |
+"""
 
 from __future__ import annotations
 
@@ -9,6 +19,7 @@ from msgspec import Struct, field
 from api.types.nodes import NodeAvailability, NodeState
 from api.types.objects import Driver
 from api.types.tasks import TaskState
+from manager.core.dispatcher.node_status import is_unreachable
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
@@ -69,8 +80,18 @@ class ServiceView(Struct, frozen=True, kw_only=True):
 
 
 def is_up(node: Node | None) -> bool:
-    """Return whether a node is connected, so that its reports are current and it can stop tasks."""
+    """Return whether a node is connected or expected back, so that its tasks still count."""
     return node is not None and node.status.State != NodeState.DOWN
+
+
+def is_down_but_serving(node: Node | None) -> bool:
+    """Return whether a node is down, but other nodes still reach its containers."""
+    return node is not None and node.is_serving and not is_up(node)
+
+
+def may_get_traffic(node: Node | None) -> bool:
+    """Return whether other nodes send connections to a node's tasks."""
+    return node is not None and (not is_unreachable(node) if is_up(node) else node.is_serving)
 
 
 def is_temporarily_down(node: Node | None) -> bool:

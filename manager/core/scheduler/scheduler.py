@@ -13,7 +13,7 @@ from functools import partial
 
 from api.types.nodes import NodeAvailability
 from api.types.tasks import TaskState
-from manager.core.dispatcher.node_status import LEADER_CHANGED_MESSAGE
+from manager.core.dispatcher.node_status import LEADER_CHANGED_MESSAGE, is_disconnected
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.cluster_view import ClusterView
@@ -278,6 +278,8 @@ class Scheduler:
             return ""
         if node.status.Message == LEADER_CHANGED_MESSAGE:
             return f"waits for {node.display_name}, which has its volume, to reach the new leader"
+        if is_disconnected(node):
+            return f"waits for {node.display_name}, which has its volume, to reconnect"
         if pipeline.filter_static([info]) and any(
             info.is_stopping(other.id) for other in self._get_slot_tasks(task)
         ):

@@ -10,6 +10,7 @@ from api.types.tasks import TaskState, TaskStatus
 from manager.claims.core.labels import is_stateful_task
 from manager.claims.core.placement import pin_to_claim
 from manager.core.compatibility import is_withheld
+from manager.core.dispatcher.node_status import is_disconnected
 from manager.core.objects.node import Node, NodeDrain
 from manager.core.objects.task import Task
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_up
@@ -63,6 +64,8 @@ def _leaving_order(task: Task) -> tuple[bool, str, int]:
 def _summarize(view: View, node: Node, remaining: list[DrainTask]) -> str:
     if not is_up(node):
         return "the node is down: its containers may run until it reconnects"
+    if remaining and is_disconnected(node):
+        return f"draining; {node.status.Message}"
     if not remaining:
         if volumes := list_mounted_volumes(node, view.volumes.by(node=node.id)):
             error = volumes[0].publications[node.id].node_error

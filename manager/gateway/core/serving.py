@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-from manager.core.dispatcher.network_members import is_target
+from manager.core.dispatcher.network_members import gets_traffic
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.view import is_up
 from manager.core.rollout.traffic import compute_target_weights
 from manager.core.store.query import View
 
 
 def list_serving_tasks(view: View, service: Service) -> list[Task]:
     """Return the running, healthy tasks, except canary or stable tasks whose weight is 0."""
-    targets = [
-        task
-        for task in view.tasks.by(service=service.id)
-        if is_target(task) and is_up(view.nodes.get(task.node_id))
-    ]
+    targets = [task for task in view.tasks.by(service=service.id) if gets_traffic(view, task)]
     weights = compute_target_weights(view, service, targets)
     return [task for task in targets if weights[task.id]]

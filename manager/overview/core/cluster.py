@@ -12,7 +12,7 @@ from msgspec import Struct
 from api.types.nodes import NodeAvailability
 from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
-from manager.core.dispatcher.node_status import is_paused
+from manager.core.dispatcher.node_status import is_disconnected, is_paused, is_unreachable
 from manager.core.objects.node import IssuanceState
 from manager.core.orchestrator.view import is_up
 from manager.core.store.query import View
@@ -21,6 +21,7 @@ from manager.overview.core.finding import FindingSubject, join_names
 from pki.certificates import describe_weak_key, load_certificate
 from pki.errors import BadCertificate
 
+_STILL_SERVING = "its containers still get traffic, so check its daemon and its link to the leader"
 _CLUSTER: Final = FindingSubject("cluster")
 
 
@@ -57,7 +58,7 @@ def check_quorum(
 def check_nodes(view: View) -> Iterator[Finding]:
     """Report nodes that are down or take no tasks, and drains in progress."""
     for node in view.nodes.scan():
-        if node.drain is None and is_up(node) and not is_paused(node):
+        if node.drain is None and is_up(node) and not is_paused(node) and not is_disconnected(node):
             continue
         subject = FindingSubject("node", node.display_name)
         is_unique = view.nodes.count(name=subject.name) == 1
@@ -66,8 +67,13 @@ def check_nodes(view: View) -> Iterator[Finding]:
             is_drained = node.spec.Availability == NodeAvailability.DRAIN
             message = "drained and down" if is_drained else "down"
             message += f": {node.status.Message}" if node.status.Message else ""
+            message += f"; {_STILL_SERVING}" if node.is_serving else ""
             level = Level.WARNING if is_drained else Level.ERROR
             yield subject.report(level, "node-down", message, f"docker node ps {ref}")
+        elif is_disconnected(node):
+            level = Level.ERROR if is_unreachable(node) else Level.WARNING
+            message = node.status.Message
+            yield subject.report(level, "node-disconnected", message, f"docker node ps {ref}")
         elif node.drain is not None and node.drain.state.is_active:
             drain = describe_drain(view, node)
             message = drain.Message if drain.Tasks else "draining"  # a view may omit the tasks

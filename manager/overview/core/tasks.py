@@ -16,6 +16,7 @@ from api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, TaskState
 from manager.claims.core.placement import WAITS_FOR_DATA
 from manager.core.completion import has_completed
 from manager.core.dependencies import describe_unmet_dependencies
+from manager.core.dispatcher.node_status import is_disconnected
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.crash_loops import EARLY_EXIT_NS, is_in_slow_loop
@@ -202,6 +203,8 @@ def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) ->
 def _describe_start(view: View, newest: Task, now_ns: int) -> _Cause:
     if newest.node_id and not is_up(view.nodes.get(newest.node_id)):
         return _Cause("node-down", "a task's node is down")
+    if (node := view.nodes.get(newest.node_id)) is not None and is_disconnected(node):
+        return _Cause("node-disconnected", "a task's node has lost its connection to the leader")
     state = newest.status.Err or f"a task is {newest.status.State.value}"
     if now_ns - max(newest.meta.created_ns, newest.start_ns) < SLOW_START_NS:
         return _Cause("starting", state, Level.PROGRESS)

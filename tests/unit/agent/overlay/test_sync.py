@@ -77,6 +77,21 @@ async def test_updates_are_confirmed_once_applied() -> None:
     assert [update.network_id for update in harness.plane.applied] == ["a", "b", "a"]
 
 
+async def test_returning_node_stops_no_task_before_it_has_the_new_targets() -> None:
+    """Its assignments may arrive before its networks."""
+    harness = OverlayHarness()
+    async with harness.session():
+        await asyncio.sleep(0)
+        draining = asyncio.ensure_future(harness.overlays.wait_for_drain("task"))
+        for _ in range(10):
+            await asyncio.sleep(0)
+        assert not draining.done()
+
+        harness.send_update(1, full_update("a"), is_complete=True)
+
+        await draining
+
+
 async def test_updates_arriving_during_apply_are_merged() -> None:
     """A slow node never falls far behind."""
     harness = OverlayHarness()

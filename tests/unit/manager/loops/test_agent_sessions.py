@@ -11,14 +11,17 @@ from msgspec.structs import replace
 
 from api.cluster_errors import NoSuchNode
 from api.errors import Overloaded
+from api.types.node_health import BrokenPath, HealthReport, PathFault
 from api.types.nodes import EngineDescription, NodeDescription, NodeRole
 from api.wire_version import version_plugins
 from manager.core.dispatcher.node_status import Registration, is_lost
 from manager.core.dispatcher.session_info import SessionInfo
 from manager.core.objects.node import IssuanceState, ManagerMember, Node
+from manager.core.orchestrator.view import is_schedulable, may_get_traffic, may_keep_tasks
 from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.overload.admission import AdmissionQueue, QueueLimits
 from manager.overload.core.findings import check_evictions
+from manager.overview.core.cluster import check_nodes
 from manager.ports.outcomes import NotLeader
 from process.tasks import cancel
 from tests.fakes.clock import FakeClock
@@ -44,6 +47,11 @@ class SessionHarness:
 
     def state(self, node_id: str) -> str:
         return self.cluster.node(node_id).status.State
+
+    def answers(self, node_id: str) -> tuple[bool, bool, bool]:
+        """Return whether a node gets new tasks, gets traffic, and keeps its tasks."""
+        node = self.cluster.node(node_id)
+        return is_schedulable(node), may_get_traffic(node), may_keep_tasks(node)
 
     async def advance(self, seconds: float, step_s: float = 0.5) -> None:
         for _ in range(round(seconds / step_s)):
@@ -174,30 +182,89 @@ async def test_node_that_comes_back_is_ready_again() -> None:
         assert ("ready", "") == (harness.state("w1"), harness.cluster.node("w1").status.Message)
 
 
-async def test_broken_connection_shortens_the_timeout() -> None:
+async def test_dead_machine_loses_new_tasks_then_traffic_then_its_tasks() -> None:
     async with session_harness() as harness:
         session = await harness.sessions.register("w1", ARRIVAL)
         harness.sessions.mark_disconnected("w1", session)
 
-        await harness.advance(2.5)
-        assert "ready" == harness.state("w1")
+        await harness.advance(1)
+        assert (harness.state("w1"), harness.answers("w1")) == ("disconnected", (False, True, True))
+        await harness.advance(4)
+        assert harness.answers("w1") == (False, False, True)
+        findings = check_nodes(harness.cluster.store.view())
+        assert [(f.Reason, f.Level) for f in findings] == [("node-disconnected", "error")]
+        await harness.advance(5)
+        assert harness.state("w1") == "disconnected"
         await harness.advance(2)
 
-        assert "down" == harness.state("w1")
+        assert (harness.state("w1"), harness.answers("w1")) == ("down", (False, False, False))
 
 
-async def test_node_whose_host_is_up_gets_the_full_heartbeat_timeout() -> None:
-    """Its containers keep running: a daemon crash must not replace every task of the node."""
+async def test_agent_that_registers_again_on_purpose_changes_nothing() -> None:
     async with session_harness() as harness:
         session = await harness.sessions.register("w1", ARRIVAL)
-        harness.hosts_up.add(ARRIVAL.address)
+        entry_count = len(harness.cluster.log.entries)
+        await harness.advance(0.3, 0.1)
+
         harness.sessions.mark_disconnected("w1", session)
+        await harness.advance(0.3, 0.1)
+        await harness.sessions.register("w1", ARRIVAL)
+        await harness.advance(1)
 
-        await harness.advance(12)
-        assert "ready" == harness.state("w1")
-        await harness.advance(4)
+        assert len(harness.cluster.log.entries) == entry_count
 
-        assert "down" == harness.state("w1")
+
+async def lose_daemon(harness: SessionHarness) -> None:
+    """Let w1 be down, while its machine answers."""
+    session = await harness.sessions.register("w1", ARRIVAL)
+    harness.hosts_up.add(ARRIVAL.address)
+    harness.sessions.mark_disconnected("w1", session)
+    await harness.advance(12)
+    assert harness.answers("w1") == (False, True, True)
+    await harness.advance(2)
+    await until(lambda: harness.state("w1") == "down")
+
+
+async def test_machine_without_its_daemon_keeps_its_traffic_through_a_short_cut() -> None:
+    async with session_harness() as harness:
+        await lose_daemon(harness)
+
+        harness.hosts_up.clear()
+        await harness.advance(10)
+        harness.hosts_up.add(ARRIVAL.address)
+        await harness.advance(40)
+        assert harness.answers("w1") == (False, True, False)
+
+        await harness.sessions.register("w1", ARRIVAL)
+        assert harness.answers("w1") == (True, True, True)
+        assert not harness.cluster.node("w1").is_serving
+
+
+async def test_new_leader_withdraws_a_down_node_for_good_once_its_machine_is_gone() -> None:
+    """A machine that answers again may have rebooted, and lost its containers."""
+    async with session_harness() as before:
+        await lose_daemon(before)
+        after = SessionHarness(before.cluster)
+        leading = asyncio.create_task(after.sessions.run())
+
+        await after.advance(5)
+        after.hosts_up.add(ARRIVAL.address)
+        await after.advance(5)
+
+        assert after.answers("w1") == (False, False, False)
+        await cancel(leading)
+
+
+async def test_machine_that_answers_loses_its_traffic_when_all_tunnels_to_it_fail() -> None:
+    async with session_harness() as harness:
+        await lose_daemon(harness)
+        await harness.advance(3)
+        path = BrokenPath(node_id="w1", address="", fault=PathFault.BLOCKED, port=4789)
+
+        harness.sessions.health.put("m1", HealthReport(broken_paths=(path,)))
+        await harness.advance(32)
+
+        assert harness.answers("w1") == (False, False, False)
 
 
 async def test_node_is_marked_down_exactly_at_its_deadline() -> None:
@@ -207,8 +274,8 @@ async def test_node_is_marked_down_exactly_at_its_deadline() -> None:
         await harness.advance(0.3, 0.1)
         harness.sessions.mark_disconnected("w1", session)
 
-        await harness.advance(3.4, 0.1)
-        assert "ready" == harness.state("w1")
+        await harness.advance(10.4, 0.1)
+        assert "disconnected" == harness.state("w1")
         await harness.advance(0.15, 0.05)
 
         assert "down" == harness.state("w1")
@@ -251,22 +318,31 @@ async def test_pause_survives_a_change_of_leader() -> None:
         leading = asyncio.create_task(after.sessions.run())
         await until(lambda: "unknown" == after.state("m2"))
 
-        await after.advance(12)
+        await after.advance(14)
 
         assert ("disconnected", "down") == (after.state("m1"), after.state("m2"))
-        await after.advance(4)
+        await after.advance(2)
         assert "down" == after.state("m1")
         leading.cancel()
         await asyncio.wait({leading})
 
 
-async def test_node_of_an_unreachable_manager_is_marked_down_early() -> None:
+@pytest.mark.parametrize("is_host_up", [False, True])
+async def test_former_leader_has_the_same_time_as_any_other_node(is_host_up: bool) -> None:
     async with session_harness() as harness:
         harness.unreachable_managers.add("m1")
+        if is_host_up:
+            harness.hosts_up.add(harness.cluster.node("m1").status.Addr)
 
         await harness.advance(5)
+        assert harness.answers("m1") == (False, is_host_up, True)
+        await harness.advance(7)
+        assert harness.state("m1") == "disconnected"
+        await harness.advance(2)
 
+        await until(lambda: harness.state("m1") == "down")
         assert ("down", "unknown") == (harness.state("m1"), harness.state("w1"))
+        assert harness.answers("m1") == (False, is_host_up, False)
 
 
 async def test_session_gets_its_info_first_and_again_after_a_change() -> None:
@@ -472,7 +548,7 @@ async def test_node_is_not_down_while_handshakes_wait() -> None:
         for _ in range(12):
             load.record_handshake_wait(2)
             await harness.advance(5)
-        assert (harness.state("w1"), harness.state("m1")) == ("ready", "unknown")
+        assert (harness.state("w1"), harness.state("m1")) == ("disconnected", "unknown")
 
         await harness.advance(30)
 
@@ -505,6 +581,6 @@ async def test_agent_that_gives_up_on_a_slow_write_has_time_to_return() -> None:
         harness.sessions.mark_disconnected("w1", await admission)
 
         await harness.advance(30)
-        assert harness.state("w1") == "ready"
+        assert harness.state("w1") == "disconnected"
         await harness.advance(10)
         assert harness.state("w1") == "down"

@@ -24,6 +24,7 @@ from api.types.cluster_networks import (
 )
 from api.types.container_spec import ContainerSpec
 from api.types.networks import SubnetStatus
+from api.types.node_health import BrokenPath, PathFault
 from api.types.objects import Driver
 from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService, probe_partner_id
 from api.types.services import ServiceSpec
@@ -34,7 +35,14 @@ from manager.cluster.networks.inspect import inspect_network
 from manager.cluster.services.inspect import inspect_service
 from manager.cluster.tasks.render import to_api as task_to_api
 from manager.core.dispatcher.network_members import is_target
-from manager.core.dispatcher.node_status import mark_unknown
+from manager.core.dispatcher.node_status import (
+    mark_disconnected,
+    mark_down,
+    mark_paused,
+    mark_unknown,
+    mark_unreachable,
+)
+from manager.core.dispatcher.reachability import is_within_reach
 from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.core.objects.network import Network
 from manager.core.objects.task import Task
@@ -305,6 +313,83 @@ async def test_task_is_not_a_target_while_its_node_is_down() -> None:
         await harness.cluster.settle(
             lambda: harness.views["w1"].targets("net", service_id) == tasks
         )
+
+
+async def test_global_task_of_a_down_node_serves_only_as_the_last_resort() -> None:
+    async with overlay_harness() as harness:
+        cluster, view = harness.cluster, harness.views["w2"]
+        service_id = await cluster.create(spec(GLOBAL, Networks=[NET]))
+        await cluster.settle(lambda: len(view.targets("net", service_id)) == 2)
+        tasks = {task.node_id: {task.id} for task in cluster.running(service_id)}
+
+        await cluster.cluster.change_node("w2", partial(mark_down, is_serving=True))
+        await cluster.settle(lambda: view.targets("net", service_id) == tasks["w1"])
+        await cluster.cluster.change_node("w1", mark_unreachable)
+
+        await cluster.settle(lambda: view.targets("net", service_id) == tasks["w2"])
+
+
+async def test_tasks_of_a_down_node_keep_their_traffic_until_they_are_replaced() -> None:
+    async with overlay_harness() as harness:
+        cluster, view = harness.cluster, harness.views["w1"]
+        service_id = await cluster.create(on_net(2))
+        await cluster.settle(lambda: len(view.targets("net", service_id)) == 2)
+        (old,) = [task for task in cluster.running(service_id) if task.node_id == "w2"]
+        cluster.agents["w2"].holds_stops = True
+
+        def is_replaced() -> bool:
+            assert len(view.targets("net", service_id)) >= 2
+            return old.id not in view.targets("net", service_id)
+
+        await cluster.cluster.change_node("w2", partial(mark_down, is_serving=True))
+        await cluster.settle(is_replaced)
+
+        assert old.id in view.networks["net"][0]  # the absent node may still send to it
+
+
+@pytest.mark.parametrize(
+    ("is_host_up", "fault", "has_older_nodes", "expected"),
+    [
+        (False, None, False, True),
+        (False, PathFault.LOSES_LARGE_PACKETS, False, True),
+        (False, PathFault.SILENT, False, False),
+        (False, None, True, False),
+        (True, None, True, True),
+        (True, PathFault.BLOCKED, False, False),
+    ],
+)
+async def test_peer_decides_whether_an_absent_node_is_within_reach(
+    is_host_up: bool, fault: PathFault | None, has_older_nodes: bool, expected: bool
+) -> None:
+    async with overlay_harness() as harness:
+        service_id = await harness.cluster.create(on_net(2))
+        await harness.cluster.settle(lambda: len(harness.cluster.running(service_id)) == 2)
+        paths = {"w1": BrokenPath(node_id="w2", address="", fault=fault, port=1)} if fault else {}
+
+        actual = is_within_reach(
+            harness.cluster.store.view(),
+            "w2",
+            paths,
+            is_host_up=is_host_up,
+            has_older_nodes=has_older_nodes,
+        )
+
+        assert actual is expected
+
+
+async def test_wait_settled_waits_neither_for_a_full_disk_nor_for_a_dead_machine() -> None:
+    async with overlay_harness() as harness:
+        cluster, session_id = harness.cluster, harness.cluster.agents["w1"].session_id
+        await cluster.settle(lambda: all(view.sequence for view in harness.views.values()))
+        harness.loop.confirm("w1", session_id, harness.views["w1"].sequence)
+        await harness.disconnect("w2")
+        await cluster.cluster.change_node("w1", mark_paused)
+        await cluster.cluster.change_node("w2", lambda n: mark_unreachable(mark_disconnected(n)))
+
+        waiting = asyncio.ensure_future(harness.loop.wait_settled("w1", session_id, 1000.0))
+        await cluster.settle(waiting.done)
+
+        assert waiting.result()
 
 
 def service_name(harness: OverlayHarness, service_id: str) -> str:

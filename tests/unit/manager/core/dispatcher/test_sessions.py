@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.core.dispatcher.sessions import SessionTable
+from manager.core.dispatcher.sessions import SessionTable, compute_lost_grace_s
 
 
 def _table() -> SessionTable:
@@ -18,8 +19,27 @@ def test_broken_connection_does_not_count_while_the_manager_is_behind() -> None:
     sessions.register("n", "s", 0)
     sessions.mark_disconnected("n", "s", 1)
 
-    assert sessions.expire(14, is_behind=True) == []
-    assert sessions.expire(15, is_behind=True) == ["n"]
+    assert sessions.expire(15, is_behind=True) == []
+    assert sessions.expire(16, is_behind=True) == ["n"]
+
+
+@pytest.mark.parametrize(
+    ("period_s", "is_host_up", "expected_s"),
+    [(5, False, 15.5), (5, True, 17.5), (60, False, 180.5), (2, False, 6), (2, True, 6)],
+)
+def test_grace_follows_the_period_and_not_the_last_heartbeat(
+    period_s: float, is_host_up: bool, expected_s: float
+) -> None:
+    """The connection breaks at 5 s. Only with a short period, three of them end the session."""
+    sessions = SessionTable(period_s, compute_lost_grace_s(period_s))
+    sessions.register("n", "s", 0)
+    sessions.mark_disconnected("n", "s", 5)
+    if is_host_up:
+        sessions.mark_host_alive("n")
+
+    assert sessions.next_expiry_s() == expected_s
+    assert sessions.expire(expected_s - 0.1) == []
+    assert sessions.expire(expected_s) == ["n"]
 
 
 def test_excused_node_expires_when_its_excuse_ends() -> None:
@@ -103,8 +123,8 @@ def test_paused_agent_expires_only_after_missed_heartbeats() -> None:
     assert sessions.pause("n", "s", 4)
     sessions.mark_disconnected("n", "s", 4.1)
 
-    assert [] == sessions.expire(18.9)
-    assert ["n"] == sessions.expire(19)
+    assert [] == sessions.expire(19)
+    assert ["n"] == sessions.expire(19.1)
     assert not sessions.pause("n", "s", 19)
 
 
@@ -171,10 +191,10 @@ def test_mass_disconnect_still_expires_after_missed_heartbeats() -> None:
     for node in nodes:
         sessions.register(node, "s", 0)
         sessions.mark_disconnected(node, "s", 1)
-    for at_s in range(2, 15):
+    for at_s in range(2, 16):
         assert [] == sessions.expire(at_s)
 
-    assert nodes == sorted(sessions.expire(15))
+    assert nodes == sorted(sessions.expire(16))
 
 
 def test_mass_failure_threshold_grows_with_the_cluster() -> None:
@@ -213,8 +233,8 @@ def test_suspected_node_expires_after_the_grace_time() -> None:
     sessions.suspect({"dead", "slow"}, 1)
     sessions.suspect({"dead"}, 2)
 
-    assert 3 == sessions.next_expiry_s()
-    assert ["dead"] == sessions.expire(3)
+    assert 4 == sessions.next_expiry_s()
+    assert ["dead"] == sessions.expire(4)
 
 
 def test_paused_node_is_not_suspected() -> None:
@@ -267,7 +287,7 @@ def test_absent_nodes_expire_one_timeout_after_the_congestion() -> None:
     for node in ("broken", "host alive"):
         sessions.register(node, "s", 0)
         sessions.mark_disconnected(node, "s", 1)
-    sessions.mark_host_alive("host alive", "s")
+    sessions.mark_host_alive("host alive")
 
     assert sessions.expire(100, is_congested=True) == []
     assert sessions.expire(114.9) == []
@@ -287,4 +307,4 @@ def test_suspected_node_expires_in_spite_of_congestion() -> None:
     sessions.wait_for("n", 0)
     sessions.suspect({"n"}, 0)
 
-    assert sessions.expire(2, is_congested=True) == ["n"]
+    assert sessions.expire(4, is_congested=True) == ["n"]
