@@ -20,6 +20,9 @@ from manager.drain.loop import DrainLoop, is_draining
 from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.record_results import RolloutResultLoop
+from manager.health.core.cut_off import CutOffTracker
+from manager.health.core.reports import HealthReports
+from manager.health.loop import track_cut_off_nodes
 from manager.leader.run_loops import Loop
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
@@ -57,6 +60,7 @@ def create_service_loops(
     metrics_provider: MetricsProvider,
     monitor: RolloutMonitor,
     open_stream: OpenStream,
+    health: HealthReports,
 ) -> Mapping[str, Loop]:
     """Return the loops of one term, by name. `now_ns` returns the wall-clock time."""
     reports, connections, check_results = (
@@ -64,10 +68,14 @@ def create_service_loops(
         monitor.connections,
         monitor.check_results,
     )
+    tracker = CutOffTracker()
     return {
-        "orchestrate": OrchestrateLoop(store, clock, now_ns).run,
+        "cut-off nodes": partial(track_cut_off_nodes, store, clock, health, tracker),
+        "orchestrate": OrchestrateLoop(
+            store, clock, now_ns, get_cut_off=lambda: tracker.suspected
+        ).run,
         "allocate": AllocateLoop(store, clock).run,
-        "schedule": ScheduleLoop(store, clock, now_ns).run,
+        "schedule": ScheduleLoop(store, clock, now_ns, lambda: tracker.confirmed).run,
         "reap": ReapLoop(store, clock).run,
         "enforce": ConstraintEnforcerLoop(store, clock).run,
         "drains": partial(

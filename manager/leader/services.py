@@ -178,7 +178,13 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "one-off tasks": one_offs.run,
             "certificates": certificates.run,
             **create_service_loops(
-                store, clock, store.now_ns, env.metrics_provider, monitor, env.open_stream
+                store,
+                clock,
+                store.now_ns,
+                env.metrics_provider,
+                monitor,
+                env.open_stream,
+                sessions.health,
             ),
         },
     )

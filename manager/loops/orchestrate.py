@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
 import structlog
+from msgspec.structs import replace
 
 from api.errors import Unavailable
 from api.ids import new_object_id
@@ -32,6 +33,7 @@ from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.slot_index import SlotIndex
 from manager.core.orchestrator.slots import is_global
 from manager.core.orchestrator.view import ServiceView, is_temporarily_down, is_up
+from manager.core.scheduler.cut_off import CutOffNodes
 from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action as StoreAction
 from manager.core.store.query import View
@@ -83,7 +85,9 @@ class OrchestrateLoop:
         clock: Clock,
         now_ns: Callable[[], int],
         new_id: Callable[[], str] = new_object_id,
+        get_cut_off: Callable[[], CutOffNodes] = CutOffNodes,
     ) -> None:
+        self._get_cut_off = get_cut_off
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
@@ -239,6 +243,8 @@ class OrchestrateLoop:
         if stored is None and not view.tasks and view.omitted is None:
             return []
         now_ns = self._now_ns()
+        if cut_off := self._get_cut_off():
+            view = replace(view, cut_off=cut_off)
         plan = reconcile(view, now_ns, self._new_id)
         now_s = self._clock.now_s()
         self._queue.cool_down(service_id, started_s, now_s)

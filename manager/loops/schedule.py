@@ -20,6 +20,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.objects.volume import Volume
 from manager.core.scheduler.constraint import is_met
+from manager.core.scheduler.cut_off import CutOffNodes
 from manager.core.scheduler.place import (
     ASSIGNED_MESSAGE,
     CONFIRMED_MESSAGE,
@@ -57,12 +58,21 @@ _DECISIONS_PER_COMMIT = 400
 _RETRY_PAUSE_PER_STEP_S = 20e-6
 _MIN_RETRY_PAUSE_S = 0.01
 _MAX_RETRY_PAUSE_S = 10.0
+# Paths are not in the store, so no event tells that a node is reached again.
+_CUT_OFF_POLL_S = 1.0
 
 
 class ScheduleLoop:
     """Runs the scheduler on the store. `now_ns` returns the wall-clock time."""
 
-    def __init__(self, store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int]) -> None:
+    def __init__(
+        self,
+        store: ReplicatedStore,
+        clock: Clock,
+        now_ns: Callable[[], int],
+        get_cut_off: Callable[[], CutOffNodes] = CutOffNodes,
+    ) -> None:
+        self._get_cut_off = get_cut_off
         self._store = store
         self._clock = clock
         self._logged_errors: dict[str, str] = {}
@@ -122,12 +132,15 @@ class ScheduleLoop:
             return 0.0
         if self._may_have_stale_pins:
             self._refresh_pins()
+        self._scheduler.set_cut_off(cut_off := self._get_cut_off())
         if decisions := self._take_decisions() or self._start_round():
             await self._commit(decisions)
             return 0.0
         if self._has_more_batches or self._scheduler.has_new_work:
             return 0.0
-        return self._next_retry_s - self._clock.now_s() if self._scheduler.has_work else NEVER
+        if self._scheduler.has_work:
+            return self._next_retry_s - self._clock.now_s()
+        return _CUT_OFF_POLL_S if cut_off else NEVER
 
     def _read(self, unread: Iterator[Node | Task]) -> None:
         """Read objects for one time slice. Each is looked up again, since it may have changed."""

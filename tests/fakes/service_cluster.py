@@ -28,6 +28,8 @@ from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
 from manager.gateway.record_results import RolloutResultLoop
+from manager.health.core.cut_off import CutOffTracker
+from manager.health.loop import track_cut_off_nodes
 from manager.leader.service_loops import record_rollout_series
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.allocate import AllocateLoop
@@ -170,11 +172,13 @@ class ServiceCluster:
         self.reports = GatewayReports()
         monitor = RolloutMonitor(self.reports, self.sessions.connections, self.board)
         self.cluster.env = dataclasses.replace(self.cluster.env, rollout_monitor=lambda: monitor)
+        self.cut_off = tracker = CutOffTracker()
         loops = [
             self.dispatch.run,
-            OrchestrateLoop(store, clock, store.now_ns).run,
+            lambda: track_cut_off_nodes(store, clock, self.sessions.health, tracker),
+            OrchestrateLoop(store, clock, store.now_ns, get_cut_off=lambda: tracker.suspected).run,
             AllocateLoop(store, clock).run,
-            ScheduleLoop(store, clock, store.now_ns).run,
+            ScheduleLoop(store, clock, store.now_ns, lambda: tracker.confirmed).run,
             ReapLoop(store, clock).run,
             RetentionLoop(store, clock, SECRETS).run,
             ConstraintEnforcerLoop(store, clock).run,

@@ -70,7 +70,13 @@ class Leader(SmallCluster):
         monitor = RolloutMonitor(self.reports, self.sessions.connections, CheckResultCache())
         self.env = replace(self.env, rollout_monitor=lambda: monitor)
         loops = create_service_loops(
-            store, clock, store.now_ns, self.metrics, monitor, self.tunnels.open
+            store,
+            clock,
+            store.now_ns,
+            self.metrics,
+            monitor,
+            self.tunnels.open,
+            self.sessions.health,
         )
         autoscaling = AutoscaleLoop(store, clock, self.sessions.stats, self.reports, self.metrics)
         self.env = replace(self.env, scaling_evaluations=lambda: autoscaling.evaluations)

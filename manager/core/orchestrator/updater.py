@@ -39,6 +39,7 @@ from manager.core.orchestrator.handover import (
 )
 from manager.core.orchestrator.omitted_slots import SlotKey
 from manager.core.orchestrator.restart import is_finished
+from manager.core.orchestrator.stranded_update import explain_stranded
 from manager.core.orchestrator.update_reasons import (
     format_blocked_reason,
     format_wait_reason,
@@ -125,9 +126,12 @@ def update(draft: ServiceDraft) -> None:
         reason = _BUDGET_REASON
     if dirty_keys:
         slots = _classify_slots(draft)  # with the batch's new tasks
+    is_done = not dirty_keys and not progress.busy
+    if is_done and (stranded := explain_stranded(draft, from_api_time(status.StartedAt or ""))):
+        reason, is_done = stranded, False
     suffix = format_blocked_reason(reason) if reason else _describe_wait(draft, slots)
     status = _report_reason(draft, status, suffix)
-    if not dirty_keys and not progress.busy:
+    if is_done:
         _complete_update(draft, progress, remove_reason(status))
 
 

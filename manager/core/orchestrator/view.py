@@ -25,6 +25,7 @@ from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.omitted_slots import OmittedSlots
+from manager.core.scheduler.cut_off import NONE_CUT_OFF, CutOffNodes
 
 NewId = Callable[[], str]
 """Returns a new, unused id. The caller provides the randomness."""
@@ -51,6 +52,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     waits_for_ports:     a replacement counts as running only once it listens on its ports.
     pinned_task_ids:     the pending tasks that can only run on the node that they should leave.
     has_claims:          the service follows a claim, so its tasks cannot leave their nodes.
+    cut_off:             the nodes whose tasks other nodes cannot reach now.
     omitted:             the slots whose tasks are not in `tasks`; None if the view has all tasks.
     """
 
@@ -76,6 +78,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     waits_for_ports: bool = False
     pinned_task_ids: frozenset[str] = frozenset()
     has_claims: bool = False
+    cut_off: CutOffNodes = NONE_CUT_OFF
     omitted: OmittedSlots | None = None
 
 

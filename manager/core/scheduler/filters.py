@@ -6,7 +6,7 @@ other filters depend on the tasks that the node has.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import ClassVar
 
 from api import host_labels, publish_address
@@ -216,6 +216,21 @@ class VolumeStateFilter(Filter):
         """Return the message, with the causes."""
         causes = sorted({*self._causes.values()} - {""})[:_MAX_VOLUME_CAUSES]
         return f"{super().explain(node_count)}: {', or '.join(causes)}"
+
+
+class CutOffFilter(Filter):
+    """The node's tunnels reach the other nodes of the task's networks."""
+
+    is_static = False
+    reason = "cut off from the task's networks: {nodes}, see `skep status`"
+
+    def __init__(self, node_ids: Container[str]) -> None:
+        super().__init__(lambda info: info.node.id not in node_ids, is_enabled=True)
+
+
+def names_cut_off_node(explanation: str) -> bool:
+    """Return whether the scheduler's explanation names a node that suits, but is cut off."""
+    return CutOffFilter.reason.partition("{")[0] in explanation
 
 
 def is_lack_of_room(explanation: str) -> bool:

@@ -18,7 +18,8 @@ from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.cluster_view import ClusterView
 from manager.core.scheduler.constraint import Constraint
-from manager.core.scheduler.filters import Filter, VolumeStateFilter
+from manager.core.scheduler.cut_off import NONE_CUT_OFF, CutOffNodes
+from manager.core.scheduler.filters import CutOffFilter, Filter, VolumeStateFilter
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pending import PendingTasks
 from manager.core.scheduler.pipeline import FilterPipeline
@@ -97,6 +98,7 @@ class Scheduler:
         self._pending = PendingTasks()
         self._requirements: dict[ServiceVersion, Requirements] = {}
         self._is_retry_due = False
+        self._cut_off = NONE_CUT_OFF
         self._errors: dict[str, Exception] = {}
 
     @property
@@ -127,6 +129,12 @@ class Scheduler:
     def note_volume_change(self) -> None:
         """Try the unschedulable tasks again, after a cluster volume has changed."""
         self._request_retry()
+
+    def set_cut_off(self, cut_off: CutOffNodes) -> None:
+        """Set the nodes that new tasks avoid, since nobody would reach them there."""
+        if cut_off is not self._cut_off and cut_off != self._cut_off:
+            self._request_retry()
+        self._cut_off = cut_off
 
     def node(self, node_id: str) -> Node | None:
         """Return a node in the state that decisions are based on."""
@@ -250,6 +258,8 @@ class Scheduler:
             view.count_failures((sample.service_id, sample.spec_version), now_ns),
         )
         tree = view.node_tree(requirements)
+        if avoided_ids := self._select_avoided_nodes(sample, task_ids, extra):
+            extra = (*extra, CutOffFilter(avoided_ids))
         if not requirements.writes_volume:
             return place_tasks(task_ids, requirements, tree, load, view.infos, {}, *extra)
         preferred, waits = self._find_preferred_nodes(task_ids, FilterPipeline(requirements))
@@ -257,6 +267,38 @@ class Scheduler:
         task_ids = sorted(preferred, key=lambda task_id: not preferred[task_id])
         decisions = place_tasks(task_ids, requirements, tree, load, view.infos, preferred, *extra)
         return [*decisions, *waits]
+
+    def _select_avoided_nodes(
+        self, sample: Task, task_ids: Sequence[str], extra: Sequence[Filter]
+    ) -> frozenset[str]:
+        """Return the cut-off nodes that these tasks must not get.
+
+        A task stays with its data. It also takes a cut-off node if no other could ever run it,
+        unless it would replace a task that is still reached.
+        """
+        cut_off_ids = self._cut_off.select(sample) if self._cut_off else frozenset()
+        if not cut_off_ids:
+            return cut_off_ids
+        requirements = self._get_requirements(sample)
+        tasks = [*filter(None, map(self._pending.task, task_ids))]
+        pipeline = FilterPipeline(requirements)
+        has_alternative = any(
+            info.node.id not in cut_off_ids
+            and pipeline.filter_static([info])
+            and all(node_filter.fits(info) for node_filter in extra)
+            for info in self._view.infos
+        )
+        if not has_alternative and not any(
+            other.status.State is TaskState.RUNNING
+            and other.desired_state is TaskState.RUNNING
+            and other.node_id not in cut_off_ids
+            for task in tasks
+            for other in self._get_slot_tasks(task)
+        ):
+            return frozenset()
+        if not requirements.writes_volume:
+            return cut_off_ids
+        return cut_off_ids - {id_ for task in tasks for id_ in self._list_data_nodes(task)[:1]}
 
     def _find_preferred_nodes(
         self, task_ids: Sequence[str], pipeline: FilterPipeline

@@ -23,6 +23,7 @@ from manager.core.orchestrator.global_ import meets_constraints
 from manager.core.orchestrator.handover import can_start
 from manager.core.orchestrator.restart import reschedule
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
+from manager.core.scheduler.filters import names_cut_off_node
 from manager.drain.core.budget import count_drain_stops, count_prepared_stops, is_available
 from manager.drain.core.lifecycle import is_moving_tasks
 from manager.drain.core.order import explain_stop_first, find_written_source
@@ -119,10 +120,10 @@ def _may_stop(draft: ServiceDraft, old: Task, new: Task) -> bool:
         return True
     if new.replaced_task_id and new.drained_node_id and can_start(draft, old, new):
         return True
-    return _has_no_node(draft, new) and not _waits_for_node(draft, old)
+    return _has_no_node(draft, new) and not _waits_for_node(draft, old, new)
 
 
-def _waits_for_node(draft: ServiceDraft, old: Task) -> bool:
+def _waits_for_node(draft: ServiceDraft, old: Task, new: Task) -> bool:
     """Return whether a task runs until the deadline if no node can take its replacement.
 
     In release 0.3.0 it never did, and scripts for maintenance rely on that. So without the newer
@@ -131,6 +132,8 @@ def _waits_for_node(draft: ServiceDraft, old: Task) -> bool:
     drain = draft.nodes[old.node_id].drain
     if drain is None or not drain.waits_for_jobs:  # the drain was started as in Docker
         return False
+    if names_cut_off_node(new.status.Err):  # the service's other tasks may be there too
+        return True
     if not draft.view.has_new_defaults:
         return _fits_elsewhere(draft, old) and not _serves_elsewhere(draft)
     # A constraint that only this node meets is the usual way to keep a task with its volume.

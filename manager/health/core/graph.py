@@ -13,7 +13,7 @@ from heapq import heapify, heappop, heappush
 from api.types.node_health import BrokenPath, HealthReport
 from api.types.nodes import NodeRole
 from api.types.tasks import TaskState
-from manager.core.objects.task import Task
+from manager.core.scheduler.cut_off import has_overlay_address
 from manager.core.store.query import View
 
 BrokenLinks = dict[str, dict[str, BrokenPath]]
@@ -56,11 +56,6 @@ def blame_nodes(view: View, links: BrokenLinks, node_count: int) -> dict[str, fr
             peers[peer_id].discard(node_id)
         remaining.clear()
     return blamed
-
-
-def has_overlay_address(task: Task) -> bool:
-    """Return whether a task depends on the tunnels between nodes."""
-    return any(network.addresses for network in task.networks)
 
 
 def _rank(view: View, node_id: str, broken_count: int, node_count: int) -> tuple[bool, bool]:

@@ -11,6 +11,7 @@ from api.types.stacks import DeployState
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.stack import StackRevision
+from manager.core.orchestrator.stranded_update import STRANDED_REASON
 from manager.core.orchestrator.update_reasons import get_blocked_reason, get_wait_reason
 from manager.core.orchestrator.updater import (
     PAUSED_STATES,
@@ -43,6 +44,7 @@ def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) ->
     if blocked := get_blocked_reason(status):
         message = f"the update is blocked: {blocked}"
         command = f"docker service update --update-order stop-first {subject.name}"
+        command = list_tasks if blocked == STRANDED_REASON else command
         yield subject.report(Level.ERROR, "update-blocked", message, command)
     elif get_wait_reason(status):
         yield subject.report(Level.WARNING, "update-waiting", status.Message, list_tasks)

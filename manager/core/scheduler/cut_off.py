@@ -1,0 +1,37 @@
+"""Keep new tasks away from nodes that are cut off from their networks."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct
+
+from manager.core.objects.task import Task
+
+
+class CutOffNodes(Struct, frozen=True, kw_only=True):
+    """The ids of the nodes whose tunnels are broken; `manager.health` decides which they are.
+
+    encrypted_node_ids:  the nodes that are cut off from the `encrypted_network_ids`.
+    """
+
+    node_ids: frozenset[str] = frozenset()
+    encrypted_node_ids: frozenset[str] = frozenset()
+    encrypted_network_ids: frozenset[str] = frozenset()
+
+    def __bool__(self) -> bool:
+        return bool(self.node_ids or self.encrypted_node_ids)
+
+    def select(self, task: Task) -> frozenset[str]:
+        """Return the nodes that are cut off from the networks of a task."""
+        if any(network.network_id in self.encrypted_network_ids for network in task.networks):
+            return self.encrypted_node_ids
+        return self.node_ids if has_overlay_address(task) else frozenset()
+
+
+NONE_CUT_OFF: Final = CutOffNodes()
+
+
+def has_overlay_address(task: Task) -> bool:
+    """Return whether a task depends on the tunnels between nodes."""
+    return any(network.addresses for network in task.networks)

@@ -1,0 +1,84 @@
+"""Decide which nodes count as cut off, for the scheduler and for updates."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.types.node_health import BrokenPath, HealthReport, PathFault
+from api.types.nodes import NodeState
+from manager.core.network_keys import is_encrypted
+from manager.core.scheduler.cut_off import NONE_CUT_OFF, CutOffNodes
+from manager.core.store.query import View
+from manager.health.core.graph import blame_nodes, build_links
+
+CONFIRM_S: Final = 3.0
+RELEASE_S: Final = 5.0
+"""Longer than a node needs to repeat its report in a new session."""
+
+
+def find_cut_off(view: View, reports: Mapping[str, HealthReport]) -> CutOffNodes:
+    """Return the ready nodes that are at fault for paths which carry no packets at all."""
+    if not any(report.broken_paths for report in reports.values()):
+        return NONE_CUT_OFF
+    ready_ids = {node.id for node in view.nodes.scan() if node.status.State == NodeState.READY}
+    reports = {node_id: reports[node_id] for node_id in reports.keys() & ready_ids}
+
+    def is_closed(path: BrokenPath) -> bool:
+        return path.node_id in ready_ids and path.fault is not PathFault.LOSES_LARGE_PACKETS
+
+    plain_links = build_links(reports, lambda path: is_closed(path) and not path.is_encrypted)
+    node_ids = frozenset(blame_nodes(view, plain_links, len(ready_ids)))
+    if not any(path.is_encrypted for report in reports.values() for path in report.broken_paths):
+        return CutOffNodes(node_ids=node_ids)
+    links = build_links(reports, is_closed)
+    return CutOffNodes(
+        node_ids=node_ids,
+        encrypted_node_ids=frozenset(blame_nodes(view, links, len(ready_ids))),
+        encrypted_network_ids=frozenset(n.id for n in view.networks.scan() if is_encrypted(n)),
+    )
+
+
+class CutOffTracker:
+    """Follows the nodes that are cut off over time.
+
+    suspected:  the nodes that are cut off now. An update does not complete on them.
+    confirmed:  the same after a delay in both directions, so that a short fault places no task
+                elsewhere. The scheduler avoids these.
+    """
+
+    def __init__(self) -> None:
+        self.suspected = self.confirmed = NONE_CUT_OFF
+        self._plain, self._encrypted = _DelayedSet(), _DelayedSet()
+
+    def update(self, present: CutOffNodes, now_s: float) -> None:
+        """Record the nodes that are cut off at this time."""
+        self.suspected = present
+        encrypted_ids = self._encrypted.update(present.encrypted_node_ids, now_s)
+        network_ids = present.encrypted_network_ids or self.confirmed.encrypted_network_ids
+        self.confirmed = replace(
+            present,
+            node_ids=self._plain.update(present.node_ids, now_s),
+            encrypted_node_ids=encrypted_ids,
+            encrypted_network_ids=network_ids if encrypted_ids else frozenset(),
+        )
+
+
+class _DelayedSet:
+    """A set that an id enters after `CONFIRM_S` of presence, and leaves after `RELEASE_S`."""
+
+    def __init__(self) -> None:
+        self._present_since_s: dict[str, float] = {}
+        self._last_seen_s: dict[str, float] = {}
+
+    def update(self, ids: frozenset[str], now_s: float) -> frozenset[str]:
+        self._present_since_s = {id_: self._present_since_s.get(id_, now_s) for id_ in ids}
+        for id_, since_s in self._present_since_s.items():
+            if id_ in self._last_seen_s or now_s - since_s >= CONFIRM_S:
+                self._last_seen_s[id_] = now_s
+        self._last_seen_s = {
+            id_: seen_s for id_, seen_s in self._last_seen_s.items() if now_s - seen_s < RELEASE_S
+        }
+        return frozenset(self._last_seen_s)

@@ -1,0 +1,52 @@
+"""The leader's loop that keeps the set of cut-off nodes current."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final, Never
+
+import structlog
+
+from manager.health.core.cut_off import CutOffTracker, find_cut_off
+from manager.health.core.reports import HealthReports
+from manager.store.replicated_store import ReplicatedStore
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+_INTERVAL_S: Final = 0.5
+_PAUSE_PER_STEP_S: Final = 50e-6  # about 25 times what a path or a node takes
+_MAX_STEPS_ON_LOOP: Final = 2000
+
+
+async def track_cut_off_nodes(
+    store: ReplicatedStore, clock: Clock, reports: HealthReports, tracker: CutOffTracker
+) -> Never:
+    """Update the tracker while any path is broken; otherwise wait for a report."""
+    changed = asyncio.Event()
+
+    def wake(_node_id: str) -> None:
+        changed.set()
+
+    reports.listeners.append(wake)
+    try:
+        while True:
+            changed.clear()
+            view, latest = store.view(), dict(reports.latest)
+            path_count = sum(len(report.broken_paths) for report in latest.values())
+            steps = path_count and path_count + len(view.nodes)
+            if steps > _MAX_STEPS_ON_LOOP:
+                present = await asyncio.to_thread(find_cut_off, view, latest)
+            else:
+                present = find_cut_off(view, latest)
+            del view  # it would keep an old version of the store in memory
+            before = tracker.confirmed
+            tracker.update(present, clock.now_s())
+            if (after := tracker.confirmed) != before:
+                node_ids = sorted(after.node_ids | after.encrypted_node_ids)
+                log.warning("nodes.cut_off", count=len(node_ids), node_ids=node_ids[:10])
+            if not path_count and not after:
+                await changed.wait()
+            await clock.sleep(max(_INTERVAL_S, steps * _PAUSE_PER_STEP_S))
+    finally:
+        reports.listeners.remove(wake)
