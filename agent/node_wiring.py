@@ -33,6 +33,7 @@ from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsTaskFiles
 from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
+from agent.health.disks import DiskWatch
 from agent.health.monitor import HealthMonitor
 from agent.overlay.bridge_subnets import BridgeSubnets
 from agent.overlay.sync import OverlaySync
@@ -113,9 +114,18 @@ def new_node(
     settings = engine.containers.settings
     get_plugin_tasks = cache(lambda: plugin_controller.PluginTasks(engine.plugins.load_env))
     volumes = create_volumes(engine, clock)
+    executor = EngineExecutor(engine.containers, engine.overlay.state)
+    health.add_problem_source("the pulls", executor.pull_watch.list_problems)
+    disks = DiskWatch(
+        settings.current.data_root,
+        settings.current.exec_root,
+        lambda: nodes[0].status.is_manager,
+        clock,
+    )
+    health.add_problem_source("the disks", disks.list_problems)
     worker = TaskWorker(
         WorkerEnv(
-            executor=EngineExecutor(engine.containers, engine.overlay.state),
+            executor=executor,
             files=create_task_files(engine.containers),
             credential_files=_create_credential_files(engine.containers),
             sockets=LimitedSockets(settings.current.exec_root / "sockets", app),
@@ -170,6 +180,7 @@ def new_node(
             health=health,
             host_networks=host_networks,
             set_address_ranges=bridges.set_ranges,
+            watch_disks=disks.run,
             access=AccessSync(access),
             report_volumes=reporter.run,
             set_trust_policy=engine.containers.trust.set_swarm_policy,

@@ -39,7 +39,7 @@ from registry.download import BlobFile
 from registry.port import FetchedManifest, FetchedPage
 from registry.requests import RegistryRequests
 from registry.retry import with_retries
-from registry.session import read_body_prefix, read_limited, translate_errors
+from registry.session import iter_body, read_body_prefix, read_limited, translate_errors
 from registry.settings import LiveRegistrySettings
 from registry.upload import Uploader
 
@@ -169,7 +169,7 @@ class HttpRegistry:
         async with self._requests.get(reference, f"blobs/{blob.digest}", auth, headers) as response:
             if offset and not _is_resumed(response, offset):
                 await file.restart()
-            await file.append(response.content.iter_any())
+            await file.append(iter_body(response))
             if not file.is_complete:
                 raise RegistryUnreachable(str(response.url), "unexpected EOF")
 

@@ -20,6 +20,7 @@ from api.outbound.timeouts import READ_TIMEOUT_S
 from api.url_credentials import redact_credentials
 from process.streams import read_within_limit
 from process.ttl_cache import TtlCache
+from registry.activity import record_chunks, record_wait
 from registry.core.endpoints import RegistryEndpoint
 from registry.core.errors import RegistryRefused, RegistryUnreachable
 
@@ -61,7 +62,7 @@ class RegistrySession:
         tls_context = await self._certificates.context_for(
             urlsplit(url).netloc, verify=not skip_verify
         )
-        with translate_errors(url):
+        with translate_errors(url), record_wait(_get_host(url)):
             return await self._session.request(
                 method,
                 exact_url(url),
@@ -83,8 +84,9 @@ class RegistrySession:
             loop = asyncio.get_running_loop()
             name = urlsplit(f"//{host}").hostname
             try:
-                async with asyncio.timeout(_LOOKUP_TIMEOUT_S):
-                    infos = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+                with record_wait(host, is_answered=False):
+                    async with asyncio.timeout(_LOOKUP_TIMEOUT_S):
+                        infos = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
             except (OSError, UnicodeError):
                 infos = []
             addresses = [str(sockaddr[0]) for *_, sockaddr in infos]
@@ -130,9 +132,18 @@ def _describe_connect_error(error: aiohttp.ClientConnectorError) -> str:
     return f"{prefix}dial tcp {error.host}:{error.port}: connect: {reason}"
 
 
+def _get_host(url: str) -> str:
+    return urlsplit(url).netloc.rpartition("@")[2]
+
+
+def iter_body(response: aiohttp.ClientResponse) -> AsyncIterator[bytes]:
+    """Yield the chunks of a body as they arrive."""
+    return record_chunks(_get_host(str(response.url)), response.content.iter_any())
+
+
 async def read_limited(response: aiohttp.ClientResponse, limit: int, description: str) -> bytes:
     """Return a body of at most `limit` bytes. Errors: RegistryRefused if it is longer."""
-    body = await read_within_limit(response.content.iter_any(), limit)
+    body = await read_within_limit(iter_body(response), limit)
     if body is None:
         raise RegistryRefused(f"the registry sent a {description} of more than {limit} bytes")
     return body

@@ -17,6 +17,7 @@ from agent.core.connections import count_inbound, parse_exposed_tcp_ports, parse
 from agent.core.host_bindings import has_subnets, resolve_subnets
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
+from agent.health.pulls import PullWatch
 from agent.ports.executor import ExitStatus, RunningContainer
 from api.access.unrestricted import UNRESTRICTED, Unrestricted
 from api.errors import Internal, NoSuchContainer, NotFound, NotModified, SkepError
@@ -42,7 +43,10 @@ from engine.overlay.state import OverlayState
 from engine.volumes.add_labels import add_labels
 from engine.volumes.inspect import has_volume
 from engine.volumes.unmount import has_plugin_mounts
+from process.clock import SystemClock
 from process.lazy_imports import lazy_imports
+from process.tasks import wait_first
+from registry.activity import RegistryActivity
 from registry.credentials import parse_credentials
 
 with lazy_imports():
@@ -65,7 +69,8 @@ class EngineExecutor:
     def __init__(self, env: ContainersEnv, overlay: OverlayState) -> None:
         self._env = env
         self._overlay = overlay
-        self._pulls: dict[str, asyncio.Task[None]] = {}
+        self._pulls: dict[str, tuple[asyncio.Task[None], RegistryActivity]] = {}
+        self.pull_watch = PullWatch(SystemClock())
         self._start_queues = StartQueues(env)
 
     async def ensure_image(
@@ -74,6 +79,7 @@ class EngineExecutor:
         auth: str,
         owner: str = "",
         confinement: Confinement = Confinement.NONE,
+        set_notice: Callable[[str], None] = lambda _notice: None,
     ) -> None:
         """Pull the image if it is missing, or if its tag has changed in the registry.
 
@@ -84,19 +90,26 @@ class EngineExecutor:
         images = self._env.images if admission is UNRESTRICTED else admission.select_images(owner)
         home = "" if images.access is UNRESTRICTED else images.access.home
         pull_key = f"{reference} {auth} {home}"
-        pull_task = self._pulls.get(pull_key)
-        if pull_task is None:
-            pull_task = asyncio.ensure_future(self._pull_or_refresh(images, reference, auth))
-            self._pulls[pull_key] = pull_task
+        if pull_key not in self._pulls:
+            activity = RegistryActivity()
+            pull_task = asyncio.create_task(
+                self._pull_or_refresh(images, reference, auth), context=activity.create_context()
+            )
+            self._pulls[pull_key] = pull_task, activity
             pull_task.add_done_callback(lambda _: self._pulls.pop(pull_key, None))
+        pull_task, activity = self._pulls[pull_key]
         try:
-            await asyncio.shield(pull_task)
+            await wait_first(asyncio.shield(pull_task), self.pull_watch.watch(activity, set_notice))
         except SkepError as error:
             raise NotFound(error.message) from error
         if self._env.trust.is_enabled:
             image = images.store.resolve(reference)
-            credentials = parse_credentials(auth)
-            await self._env.trust.check(images, reference, image, credentials)
+            activity = RegistryActivity()
+            check = asyncio.create_task(
+                self._env.trust.check(images, reference, image, parse_credentials(auth)),
+                context=activity.create_context(),
+            )
+            await wait_first(check, self.pull_watch.watch(activity, set_notice))
 
     def list_image_volumes(self, reference: str, owner: str, confinement: Confinement) -> list[str]:
         """Return the paths of the volumes that an image declares."""

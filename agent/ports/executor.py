@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
 from msgspec import Struct
@@ -41,8 +41,12 @@ class Executor(Protocol):
         auth: str,
         owner: str = "",
         confinement: Confinement = Confinement.NONE,
+        set_notice: Callable[[str], None] = ...,
     ) -> None:
-        """Pull the image if the stack `owner` lacks it; `auth` has the form of X-Registry-Auth."""
+        """Pull the image if the stack `owner` lacks it; `auth` has the form of X-Registry-Auth.
+
+        set_notice:  receives the reason while the pull hangs, and then "".
+        """
         ...
 
     def list_image_volumes(self, reference: str, owner: str, confinement: Confinement) -> list[str]:

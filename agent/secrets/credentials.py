@@ -90,6 +90,11 @@ class TaskCredentials:
         holder = self._holders.get(task_id)
         return status if holder is None else holder.notices.annotate(status)
 
+    def set_pull_notice(self, task_id: str, text: str) -> None:
+        """Show among a task's notices why its pull hangs; "" clears that."""
+        if text or task_id in self._holders:
+            self._open_holder(task_id).notices.set_problem("pull", text, "task.pull_hangs")
+
     async def resolve(
         self, task: AssignedTask, node: TemplateNodeInfo, assigned: Mapping[str, AssignedSecret]
     ) -> Mapping[str, AssignedSecret]:

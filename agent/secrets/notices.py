@@ -1,4 +1,4 @@
-"""Add the problems of a task's leases and identity token to the status that its node reports."""
+"""Add the problems of a task's leases, identity token and pull to its reported status."""
 
 from __future__ import annotations
 
@@ -47,12 +47,14 @@ class TaskNotices:
         message = LEASE_ENDING if self._is_lease_ending else status.Message
         return replace(status, Message=message, Err=error)
 
-    def set_problem(self, source: object, text: str) -> None:
-        """Replace the problem of one source; "" clears it."""
+    def set_problem(
+        self, source: object, text: str, event: str = "task.credentials_failed"
+    ) -> None:
+        """Replace the problem of one source, and log it as `event`; "" clears it."""
         if text == self._problems.get(source, ""):
             return
         if text:
-            log.warning("task.credentials_failed", task_id=self._task_id, error=text)
+            log.warning(event, task_id=self._task_id, error=text)
             self._problems[source] = text
         else:
             del self._problems[source]

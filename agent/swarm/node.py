@@ -88,6 +88,7 @@ class NodeEnv:
     overlays: OverlaySync
     usage: UsageSampler
     health: HealthMonitor
+    watch_disks: Callable[[], Coroutine[Any, Any, None]]
     access: AccessSync
     report_volumes: Callable[[DispatcherClient], Coroutine[Any, Any, None]]
     set_trust_policy: Callable[[bytes], Awaitable[None]]
@@ -296,6 +297,7 @@ class SwarmNode:
             async with asyncio.TaskGroup() as group:
                 await self._start_role(group, mode)
                 group.create_task(self._env.worker.run(), name="swarm.tasks")
+                group.create_task(self._env.watch_disks(), name="swarm.disks")
                 group.create_task(self._tunnels.run(), name="swarm.tunnels")
                 group.create_task(self._run_session(), name="swarm.session")
                 group.create_task(self._follow_events(), name="swarm.events")

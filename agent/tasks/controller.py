@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
+from functools import partial
 
 import structlog
 
@@ -122,7 +123,11 @@ class TaskController:
 
     async def _create(self, container: TaskContainer) -> None:
         await self._env.executor.ensure_image(
-            container.request.Image, self._task.RegistryAuth, container.owner, container.confinement
+            container.request.Image,
+            self._task.RegistryAuth,
+            container.owner,
+            container.confinement,
+            partial(self._env.credentials.set_pull_notice, self._task.ID),
         )
         container = with_image_volumes(self._env.executor, self._task, container)
         await check_claimed_volumes(self._env.executor, self._task, container)

@@ -169,6 +169,9 @@ def _initial_state() -> TaskState:
 UNHEALTHY = "unhealthy container"
 """The error of a running task whose health check fails, and which will be stopped."""
 
+WAITS_FOR_REGISTRY = "waits for its image: the registry"
+"""The start of the error of a task whose pull hangs."""
+
 LEASE_ENDING = "a leased secret expires soon"
 """The message of a running task that must be replaced to get new credentials."""
 

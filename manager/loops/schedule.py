@@ -28,6 +28,7 @@ from manager.core.scheduler.place import (
     Decision,
     Unschedulable,
 )
+from manager.core.scheduler.pull_retries import find_image_nodes
 from manager.core.scheduler.recheck import DecisionValidator
 from manager.core.scheduler.requirements import list_cluster_mounts
 from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
@@ -261,6 +262,7 @@ def create_scheduler(get_view: Callable[[], View]) -> Scheduler:
         lambda task: get_task_constraints(get_view(), task),
         lambda task, node: volume_placement.explain_unfit(get_view(), task, node),
         lambda task: list_data_nodes(get_view(), task),
+        find_image_nodes=lambda task: find_image_nodes(get_view(), task),
     )
 
 

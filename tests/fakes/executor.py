@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from agent.core.task_files import TaskFileMount
@@ -80,9 +80,11 @@ class FakeExecutor:
         auth: str,
         owner: str = "",
         confinement: Confinement = Confinement.NONE,
+        set_notice: Callable[[str], None] = print,
     ) -> None:
         """Record the pull, and block on `pulling` if it is set."""
         self.pulls.append((reference, auth))
+        self.set_pull_notice = set_notice
         if self.pulling is not None:
             await self.pulling.wait()
         if self.pull_error is not None:

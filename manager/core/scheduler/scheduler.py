@@ -8,7 +8,7 @@ failed. It has no clock or store: its loop commits decisions in batches, and rev
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 
 from api.types.nodes import NodeAvailability
@@ -30,6 +30,7 @@ from manager.core.scheduler.place import (
     confirm_preassigned,
     place_tasks,
 )
+from manager.core.scheduler.pull_retries import PullRetryFilter, find_failed_pulls
 from manager.core.scheduler.requirements import (
     Requirements,
     ServiceVersion,
@@ -81,6 +82,7 @@ class Scheduler:
     `get_scope_constraints` is asked once for each spec, until `forget_requirements`.
     `explain_volumes` returns why a task cannot have its cluster volumes on a node, or "".
     `list_data_nodes` returns the ids of the nodes that have a task's volumes, the best first.
+    `find_image_nodes` returns the ids of the nodes that probably have a task's image.
     """
 
     def __init__(
@@ -89,7 +91,9 @@ class Scheduler:
         get_scope_constraints: Callable[[Task], tuple[Constraint, ...]] = lambda _: (),
         explain_volumes: Callable[[Task, Node], str] = lambda _task, _node: "",
         list_data_nodes: Callable[[Task], Sequence[str]] = lambda _: (),
+        find_image_nodes: Callable[[Task], Collection[str]] = lambda _: (),
     ) -> None:
+        self._find_image_nodes = find_image_nodes
         self._list_data_nodes = list_data_nodes
         self._explain_volumes = explain_volumes
         self._get_scope_constraints = get_scope_constraints
@@ -375,8 +379,10 @@ class Scheduler:
         if sample is None:
             return []
         task_ids = self._pending.unassigned(version, batch_size)
-        decisions = self._keep_in_place(sample, task_ids) or self._retry_in_place(
-            self._place(sample, task_ids, now_ns)
+        decisions = (
+            self._keep_in_place(sample, task_ids)
+            or self._place_pull_retries(sample, task_ids, now_ns)
+            or self._retry_in_place(self._place(sample, task_ids, now_ns))
         )
         self._record_assignments(version, decisions)
         decisions.sort(key=lambda decision: isinstance(decision, Unschedulable))
@@ -400,6 +406,25 @@ class Scheduler:
             tasks = filter(None, map(self._pending.task, task_ids))
             task_ids = [task.id for task in tasks if task.attempt and not task.replaced_task_id]
         return [*filter(None, map(self._place_in_place, task_ids))]
+
+    def _place_pull_retries(self, sample: Task, task_ids: list[str], now_ns: int) -> list[Decision]:
+        """Place tasks that follow a failed pull: on a node with the image, or else on another one.
+
+        Tasks that fit on neither are left to the usual placement, and so are tasks with data.
+        """
+        retry_ids: list[str] = []
+        failed: set[str] = set()
+        writes_volume = self._get_requirements(sample).writes_volume
+        for task in filter(None, map(self._pending.task, task_ids)):
+            node_ids = find_failed_pulls(task, self._get_slot_tasks(task)) if task.attempt else ()
+            if node_ids and not (writes_volume and self._list_data_nodes(task)):
+                retry_ids.append(task.id)
+                failed.update(node_ids)
+        for candidates in (self._find_image_nodes(sample), ()) if retry_ids else ():
+            decisions = self._place(sample, retry_ids, now_ns, PullRetryFilter(failed, candidates))
+            if any(isinstance(decision, Assignment) for decision in decisions):
+                return [decision for decision in decisions if isinstance(decision, Assignment)]
+        return []
 
     def _retry_in_place(self, decisions: list[Decision]) -> list[Decision]:
         return [

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from api.compose_labels import MAY_EXIT
 from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
-from api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, TaskState
+from api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, WAITS_FOR_REGISTRY, TaskState
 from manager.claims.core.placement import WAITS_FOR_DATA
 from manager.core.completion import has_completed
 from manager.core.dependencies import describe_unmet_dependencies
@@ -205,6 +205,8 @@ def _describe_start(view: View, newest: Task, now_ns: int) -> _Cause:
         return _Cause("node-down", "a task's node is down")
     if (node := view.nodes.get(newest.node_id)) is not None and is_disconnected(node):
         return _Cause("node-disconnected", "a task's node has lost its connection to the leader")
+    if WAITS_FOR_REGISTRY in newest.status.Err:
+        return _Cause("image", f"a task {newest.status.Err}")
     state = newest.status.Err or f"a task is {newest.status.State.value}"
     if now_ns - max(newest.meta.created_ns, newest.start_ns) < SLOW_START_NS:
         return _Cause("starting", state, Level.PROGRESS)

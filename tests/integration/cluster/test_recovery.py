@@ -153,9 +153,14 @@ def test_manager_with_a_full_disk_stops_and_recovers() -> None:
 
         written = {write_with_retry(others[0], 30) for _ in range(3)}
         wait_until(lambda: "disk is full" in full.info()["Error"], "the disk error", 30)
+        for host in (others[0], full):
+            wait_until(
+                lambda h=host: "its manager stops" in h.skep("status", check=False), "the cause", 30
+            )
 
         full.free_disk()
         wait_for_managers(full, 3)
+        wait_until(lambda: "disk" not in others[0].skep("status", check=False), "no finding", 30)
         wait_until(lambda: written <= configs(full), "the manager to catch up")
 
 

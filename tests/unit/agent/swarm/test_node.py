@@ -60,6 +60,7 @@ class NodeHarness:
                 certificates=certificates,
                 launcher=self.launcher,
                 relays=FakeRelays(),
+                watch_disks=follow_no_events,
                 dispatchers=FakeDispatchers({REMOTE: self.leader, "10.0.0.9:2377": self.leader}),
                 clock=self.clock,
                 random=lambda: 0.0,

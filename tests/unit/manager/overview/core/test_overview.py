@@ -137,6 +137,17 @@ async def test_start_that_takes_too_long_is_an_error() -> None:
     assert findings == ["error slow-start"]
 
 
+async def test_pull_that_hangs_is_an_error_at_once() -> None:
+    error = "waits for its image: the registry r.example does not answer"
+    waiting = replace(
+        task(TaskState.PREPARING), status=TaskStatus(State=TaskState.PREPARING, Err=error)
+    )
+
+    (problem,) = (await inspect((WEB, waiting))).Problems
+
+    assert (problem.Reason, problem.Message) == ("image", f"0 of 1 tasks run: a task {error}")
+
+
 async def test_unmet_dependency_is_named_before_and_after_the_start_is_too_slow() -> None:
     web = replace(WEB, spec=replace(SPEC, Labels={"skep.depends_on": "db"}))
     objects = web, task(TaskState.READY)

@@ -1,0 +1,111 @@
+"""Decide whether a file system is low on space or full, and say what follows from it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from enum import Enum, IntEnum
+from typing import Final
+
+from msgspec import Struct
+
+from api.types.node_health import NodeProblem
+
+
+class SpaceLevel(IntEnum):
+    """How scarce space is."""
+
+    FINE = 0
+    LOW = 1
+    FULL = 2
+
+
+class DiskUse(Enum):
+    """What the node keeps on a file system; the value says what fails when that is full."""
+
+    DATA = "containers and pulls cannot write"
+    RUNTIME = "containers cannot start"
+    RAFT = "its manager stops, and so does not vote"
+
+
+class Consumer(Enum):
+    """A kind of files, with the way to free their space."""
+
+    LOGS = ("container logs", "set the log option max-size, and replace the containers")
+    CONTAINERS = ("containers' own files", "see `docker ps --size`, and `docker container prune`")
+    IMAGES = ("images", "run `docker image prune -a`")
+    VOLUMES = ("volumes", "see `docker system df -v`, and remove data or volumes")
+    BUILD_CACHE = ("build caches", "run `docker builder prune`")
+    SWARM = ("the swarm's own files", "enlarge the file system")
+    AUDIT = ("audit logs", "move old ones away")
+    OTHER = ("other files", "find them with `du -x`, or enlarge the file system")
+
+
+class DiskSpace(Struct, frozen=True):
+    """A file system's size and free part. One without a limit reports a total of 0."""
+
+    total_bytes: int
+    free_bytes: int
+    total_inodes: int = 0
+    free_inodes: int = 0
+
+
+# A level begins below the share or the amount, whichever is less. So a large disk is not low while
+# it has many gigabytes, and a small one is not low from the start.
+_LIMITS: Final = (
+    # level, share, bytes, inodes
+    (SpaceLevel.FULL, 0.01, 32 << 20, 100),
+    (SpaceLevel.LOW, 0.1, 2 << 30, 20_000),
+)
+# A level ends only this far above its limit, so that a finding does not come and go.
+_RECOVERY_FACTOR: Final = 1.5
+
+
+def judge_space(space: DiskSpace, previous: SpaceLevel) -> tuple[SpaceLevel, bool]:
+    """Return the level, and whether it is for a lack of inodes instead of bytes."""
+    for level, share, limit_bytes, limit_inodes in _LIMITS:
+        factor = _RECOVERY_FACTOR if previous >= level else 1
+        if space.free_bytes < factor * min(share * space.total_bytes, limit_bytes):
+            return level, False
+        if space.free_inodes < factor * min(share * space.total_inodes, limit_inodes):
+            return level, True
+    return SpaceLevel.FINE, False
+
+
+def find_largest(
+    amounts: Mapping[Consumer, int], used: int, *, is_complete: bool
+) -> Consumer | None:
+    """Return the largest consumer of the `used` amount; None if the measurement does not tell.
+
+    is_complete:  whether `amounts` are exact. Otherwise they are lower bounds.
+    """
+    rest = used - sum(amounts.values())
+    largest = max(amounts, key=amounts.__getitem__, default=None)
+    if largest is not None and amounts[largest] >= rest:
+        return largest
+    return Consumer.OTHER if is_complete else None
+
+
+def describe_space(
+    path: str,
+    level: SpaceLevel,
+    uses: Collection[DiskUse],
+    largest: Consumer | None,
+    *,
+    lacks_inodes: bool,
+) -> NodeProblem:
+    """Return the problem of a file system that is low or full."""
+    effects = "; ".join(use.value for use in DiskUse if use in uses)
+    resource = "inodes" if lacks_inodes else "space"
+    if level is SpaceLevel.FULL:
+        state = f"has no {resource} left ({effects})"
+    else:
+        state = f"is low on {resource} (once it is full, {effects})"
+    advice = "See `docker system df`, and free some"
+    if largest is not None:
+        kind, remedy = largest.value
+        advice = f"{kind.capitalize()} take the most: {remedy}"
+    return NodeProblem(
+        reason="disk-full" if level is SpaceLevel.FULL else "disk-low",
+        message=f"the disk of {path} {state}. {advice}",
+        is_error=level is SpaceLevel.FULL,
+    )

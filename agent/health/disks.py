@@ -1,0 +1,162 @@
+"""Watch the free space of the file systems that the node writes to."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import stat
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final, Never
+
+import structlog
+
+from agent.core.disk_space import (
+    Consumer,
+    DiskSpace,
+    DiskUse,
+    SpaceLevel,
+    describe_space,
+    find_largest,
+    judge_space,
+)
+from api.types.node_health import NodeProblem
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+_CHECK_INTERVAL_S: Final = 3.0
+_MEASURE_INTERVAL_S: Final = 600.0
+_MAX_FILES_PER_DIRECTORY: Final = 50_000
+_BLOCK_BYTES: Final = 512
+_CONSUMERS: Final = {
+    "containers": Consumer.LOGS,
+    "roots": Consumer.CONTAINERS,
+    "layers": Consumer.IMAGES,
+    "images": Consumer.IMAGES,
+    "volumes": Consumer.VOLUMES,
+    "build": Consumer.BUILD_CACHE,
+    "swarm": Consumer.SWARM,
+    "audit": Consumer.AUDIT,
+}
+
+
+@dataclass(slots=True)
+class _Disk:
+    """A file system, under the first of the node's directories on it."""
+
+    path: Path
+    device: int
+    space: DiskSpace
+    uses: list[DiskUse] = field(default_factory=list)
+    level: SpaceLevel = SpaceLevel.FINE
+    lacks_inodes: bool = False
+    largest: Consumer | None = None
+    measured_s: float | None = None
+
+
+class DiskWatch:
+    """Checks the data root, the exec root and the manager's directory."""
+
+    def __init__(
+        self, data_root: Path, exec_root: Path, is_manager: Callable[[], bool], clock: Clock
+    ) -> None:
+        self._data_root = data_root
+        self._exec_root = exec_root
+        self._is_manager = is_manager
+        self._clock = clock
+        self._disks: dict[int, _Disk] = {}
+
+    def list_problems(self) -> list[NodeProblem]:
+        """Return a problem for each file system that was low or full at the last check."""
+        return [
+            describe_space(
+                str(disk.path), disk.level, disk.uses, disk.largest, lacks_inodes=disk.lacks_inodes
+            )
+            for disk in self._disks.values()
+            if disk.level
+        ]
+
+    async def run(self) -> Never:
+        """Check the disks until cancelled."""
+        while True:
+            await self.check()
+            await self._clock.sleep(_CHECK_INTERVAL_S)
+
+    async def check(self) -> None:
+        """Read the free space. Then find what fills a scarce disk, which can take seconds."""
+        directories = {DiskUse.DATA: self._data_root, DiskUse.RUNTIME: self._exec_root}
+        if self._is_manager():
+            directories[DiskUse.RAFT] = self._data_root / "swarm"
+        disks = await asyncio.to_thread(_read_disks, directories)
+        for device, disk in disks.items():
+            old = self._disks.get(device, disk)
+            old_state = old.level, old.lacks_inodes
+            disk.level, disk.lacks_inodes = judge_space(disk.space, old.level)
+            if (disk.level, disk.lacks_inodes) == old_state:
+                disk.largest, disk.measured_s = old.largest, old.measured_s
+            else:
+                log.warning(
+                    "disk.level_changed", path=str(disk.path), space=disk.level.name.lower()
+                )
+        self._disks = disks
+        for disk in disks.values():
+            now_s = self._clock.now_s()
+            if disk.level and (
+                disk.measured_s is None or now_s > disk.measured_s + _MEASURE_INTERVAL_S
+            ):
+                disk.measured_s = now_s
+                disk.largest = await asyncio.to_thread(_find_consumer, self._data_root, disk)
+
+
+def _read_disks(directories: Mapping[DiskUse, Path]) -> dict[int, _Disk]:
+    disks: dict[int, _Disk] = {}
+    for use, path in directories.items():
+        with suppress(OSError):  # a disk that fails has its own finding
+            device, usage = path.stat().st_dev, os.statvfs(path)
+            space = DiskSpace(
+                # Without root's reserve, which few containers may use.
+                (usage.f_blocks - usage.f_bfree + usage.f_bavail) * usage.f_frsize,
+                usage.f_bavail * usage.f_frsize,
+                usage.f_files,
+                usage.f_favail,
+            )
+            disks.setdefault(device, _Disk(path, device, space)).uses.append(use)
+    return disks
+
+
+def _find_consumer(data_root: Path, disk: _Disk) -> Consumer | None:
+    amounts = dict.fromkeys(_CONSUMERS.values(), 0)
+    is_complete = True
+    for name, consumer in _CONSUMERS.items():
+        size_bytes, file_count = _measure_tree(data_root / name, disk.device)
+        amounts[consumer] += file_count if disk.lacks_inodes else size_bytes
+        is_complete &= file_count < _MAX_FILES_PER_DIRECTORY
+    space = disk.space
+    used_bytes, used_inodes = (
+        space.total_bytes - space.free_bytes,
+        space.total_inodes - space.free_inodes,
+    )
+    return find_largest(
+        amounts, used_inodes if disk.lacks_inodes else used_bytes, is_complete=is_complete
+    )
+
+
+def _measure_tree(root: Path, device: int) -> tuple[int, int]:
+    """Return the bytes and the number of a tree's files on one device, up to the limit of files."""
+    size_bytes = file_count = 0
+    pending = [str(root)]
+    while pending:
+        with suppress(OSError), os.scandir(pending.pop()) as entries:
+            for entry in entries:
+                status = entry.stat(follow_symlinks=False)
+                if status.st_dev == device:
+                    size_bytes += status.st_blocks * _BLOCK_BYTES
+                    file_count += 1
+                    if file_count >= _MAX_FILES_PER_DIRECTORY:
+                        return size_bytes, file_count
+                    if stat.S_ISDIR(status.st_mode):
+                        pending.append(entry.path)
+    return size_bytes, file_count
