@@ -14,7 +14,7 @@ import structlog
 from msgspec.structs import replace
 
 from api.errors import SkepError
-from api.types.gateway import GatewayReport
+from api.types.gateway import GatewayReport, HostCertificate
 from api.types.overlay import NetworkUpdate, OverlayUpdate
 from engine.gateway import sandbox
 from engine.gateway.core.plan import (
@@ -151,6 +151,10 @@ class Gateway:
         """Drop the state of a sandbox that is being removed."""
         self._holds.forget(container_id)
         self._dnat.forget(container_id)
+
+    def list_certificates(self, service_id: str) -> list[HostCertificate]:
+        """Return the certificates that the proxy has for a service."""
+        return self._proxy.list_certificates(service_id)
 
     async def list_draining_tasks(self) -> frozenset[str]:
         """Return the tasks that were removed from their routes but have in-flight requests."""

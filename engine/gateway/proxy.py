@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Protocol
 
-from api.types.gateway import GatewayReport
+from api.types.gateway import GatewayReport, HostCertificate
 from engine.gateway.core.route import ProxyRoute
 
 
@@ -36,6 +36,10 @@ class Proxy(Protocol):
 
     def get_route_port(self, key: str) -> int:
         """Return a route's port, which is fixed for the route's lifetime; 0 if it has none."""
+        ...
+
+    def list_certificates(self, service_id: str) -> list[HostCertificate]:
+        """Return the certificates of a service's routes."""
         ...
 
     async def list_draining_tasks(self) -> frozenset[str]:

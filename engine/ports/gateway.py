@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Protocol
 
-from api.types.gateway import GatewayReport
+from api.types.gateway import GatewayReport, HostCertificate
 from api.types.overlay import OverlayUpdate
 
 
@@ -35,6 +35,10 @@ class NodeGateway(Protocol):
 
     def forget(self, container_id: str) -> None:
         """Drop the state of a sandbox that is being removed."""
+
+    def list_certificates(self, service_id: str) -> list[HostCertificate]:
+        """Return the certificates that the proxy has for a service."""
+        ...
 
     async def list_draining_tasks(self) -> frozenset[str]:
         """Return the tasks that have left their routes, but still have requests in progress."""

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from itertools import count
 
 from api.errors import Internal, SkepError
-from api.types.gateway import GatewayReport
+from api.types.gateway import GatewayReport, HostCertificate
 from engine.gateway.core.route import ProxyRoute
 from engine.ports.overlay import NftTransaction
 from tests.fakes.overlay import FakeNftRunner
@@ -53,6 +53,10 @@ class FakeProxy:
 
     def get_route_port(self, key: str) -> int:
         return self._ports.get(key, 0)
+
+    def list_certificates(self, service_id: str) -> list[HostCertificate]:
+        routes = (route for route in self.routes.values() if route.service_id == service_id)
+        return [certificate for route in routes for certificate in route.http.certificates]
 
     async def list_draining_tasks(self) -> frozenset[str]:
         if self.error is not None:

@@ -19,7 +19,7 @@ from typing import Final
 import structlog
 
 from api.errors import Internal
-from api.types.gateway import GatewayReport
+from api.types.gateway import GatewayReport, HostCertificate
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime import pidfd
 from engine.gateway.core.haproxy.config import render_static_files
@@ -35,12 +35,13 @@ from engine.gateway.core.haproxy.validation import check_route
 from engine.gateway.core.route import ProxyRoute
 from engine.gateway.haproxy import files, process
 from engine.gateway.haproxy.certificate_store import ProxyCertificates
+from engine.gateway.haproxy.dead_connections import DeadConnections
 from engine.gateway.haproxy.probes import Prober
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
 from engine.gateway.haproxy.worker import HaProxyWorker
 from process import linux
 from process.clock import Clock
-from process.tasks import cancel, finish_in_thread, run_to_completion
+from process.tasks import cancel, finish_in_thread, run_to_completion, wait_first
 
 log = structlog.get_logger(__name__)
 
@@ -64,6 +65,7 @@ class HaProxy:
         self._namespace = Path()
         self._watcher: asyncio.Task[None] | None = None
         self._prober = Prober(clock, self._set_protocol)
+        self._dead_connections = DeadConnections(clock, lambda: self._worker)
         self._reset()
 
     def _reset(self) -> None:
@@ -101,7 +103,9 @@ class HaProxy:
                     raise
             for slot in self._pool:
                 self._prober.probe(self._namespace, slot)
-            self._watcher = asyncio.create_task(self._watch())
+            self._watcher = asyncio.create_task(
+                wait_first(self._watch(), self._dead_connections.run(self._namespace))
+            )
 
     async def apply(
         self, changes: Mapping[str, ProxyRoute | None], *, replace_all: bool = False
@@ -122,6 +126,16 @@ class HaProxy:
         """Return a route's port; 0 if it has none."""
         slot = self._pool.find(key)
         return slot.port if slot else 0
+
+    def list_certificates(self, service_id: str) -> list[HostCertificate]:
+        """Return the certificates of a service's routes."""
+        routes = (slot.route for slot in self._pool if slot.route is not None)
+        return [
+            certificate
+            for route in routes
+            if route.service_id == service_id
+            for certificate in route.http.certificates
+        ]
 
     async def list_draining_tasks(self) -> frozenset[str]:
         """Return the tasks that were removed from their routes but have in-flight requests."""
@@ -251,6 +265,7 @@ class HaProxy:
             return
         await self._write_slots()
         await self._worker.update(self._desired, scope, self._clock.now_s())
+        self._dead_connections.record_change()
         await self._certificates.prune(self._desired.certificates.keys())
 
     async def _write_slots(self) -> None:
@@ -284,6 +299,7 @@ class HaProxy:
         await self._certificates.prune(self._desired.certificates.keys())
         await self._clear_counts()
         self._worker, self._loaded_slot_count, self._failure = worker, len(self._pool), ""
+        self._dead_connections.record_change()
         return worker
 
     async def _wait_for_worker(self, config_hash: str = "") -> None:

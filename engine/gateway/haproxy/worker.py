@@ -84,6 +84,11 @@ class HaProxyWorker:
         task_ids = set(map(parse_task_id, counts))
         return frozenset({*task_ids, *map(streams_marker, task_ids - busy_ids)})
 
+    async def list_busy_disabled_servers(self) -> set[str]:
+        """Return the names of the disabled servers that have connections in use."""
+        connections = await self._count_connections(self.loaded.disabled)
+        return {server[1] for server in self.loaded.disabled if connections.get(server)}
+
     async def _delete_disabled_servers(self, now_s: float) -> None:
         """Delete servers that were disabled `_DELETION_DELAY_S` ago and have no connections."""
         disabled = self.loaded.disabled

@@ -4,6 +4,10 @@ Each route occupies a slot: a preallocated port and set of backends (see `slots.
 and the canary tasks (the two sides of a rollout) each have one backend for gRPC and one for other
 requests, because an HAProxy server speaks only one protocol. Outside a rollout, gRPC uses a fifth
 backend, which avoids the cost of the Lua filter that reads trailers.
+
+Each side has one more backend, for repeatable requests while the side has a spare task (see
+`rules.py`). It gives up on a silent node quickly, and sends the request to another task. All other
+requests wait for their task, since giving up would fail them.
 """
 
 from __future__ import annotations
@@ -12,19 +16,39 @@ from ipaddress import ip_address
 from typing import Final
 
 from api.types.gateway import Side, TaskProtocol
+from engine.gateway.core.haproxy import trailers
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
 
-_BACKEND_SUFFIXES: Final = ("stable", "stable.grpc", "canary", "canary.grpc", "grpc")
-_SERVER_OPTIONS: Final = (
+REPEATABLE_SUFFIX: Final = ".repeatable"
+_BACKEND_SUFFIXES: Final = (
+    *("stable", "stable.grpc", "canary", "canary.grpc", "grpc"),
+    *(f"stable{REPEATABLE_SUFFIX}", f"canary{REPEATABLE_SUFFIX}"),
+)
+_COMMON_OPTIONS: Final = (
     # Passive health checking: failed connections take a server out of rotation, and active checks
     # bring it back. A healthy task receives almost no checks.
-    "check inter 24h fastinter 250ms downinter 250ms rise 1 fall 3 "
-    "observe layer4 error-limit 1 on-error fail-check "
+    "check inter 24h fastinter 250ms downinter 250ms rise 1 fall 3 observe layer4 error-limit 1 "
     # By default, HAProxy 2.6 does not reuse connections to dynamically added servers. Idle
     # connections are closed before typical keep-alive timeouts (2 s or more), so that no request
     # is sent on a connection that the task is closing.
     "pool-max-conn -1 pool-purge-delay 500ms"
+)
+_SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error fail-check"
+# A busy task may miss the short time to connect, so only failed checks take it out of rotation.
+_REPEATABLE_SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error fastinter"
+_REPEATABLE_SETTINGS: Final = (
+    "retry-on conn-failure empty-response",
+    "retries 5",
+    "timeout connect 500ms",
+    # The task's kernel answers these probes, however slow the task is. None is sent while data is
+    # unacknowledged, and a server that is added at run time cannot have `tcp-ut`: `silence.py`
+    # covers that case.
+    "srvtcpka-idle 1s",
+    "srvtcpka-intvl 1s",
+    "srvtcpka-cnt 2",
+    # HAProxy keeps a request for a retry only if it has all of it before it connects.
+    "http-request wait-for-body time 24d if { req.hdr_val(content-length) gt 0 }",
 )
 
 
@@ -38,6 +62,18 @@ def needs_trailer_filter(backend: str) -> bool:
     return backend.endswith(("stable.grpc", "canary.grpc"))
 
 
+def is_repeatable_backend(backend: str) -> bool:
+    """Return whether a backend sends a request again if its connection is lost."""
+    return backend.endswith(REPEATABLE_SUFFIX)
+
+
+def list_backend_settings(backend: str) -> tuple[str, ...]:
+    """Return the lines of a backend's section, other than its servers."""
+    if is_repeatable_backend(backend):
+        return _REPEATABLE_SETTINGS
+    return (trailers.FILTER,) if needs_trailer_filter(backend) else ()
+
+
 def parse_slot_number(backend: str) -> int:
     """Return the slot number in a backend's name."""
     return int(backend.partition(".")[0])
@@ -46,6 +82,12 @@ def parse_slot_number(backend: str) -> int:
 def parse_task_id(server: str) -> str:
     """Return the task id in a server's name."""
     return server.partition(":")[0]
+
+
+def parse_server_address(server: str) -> tuple[str, int]:
+    """Return the task's address and port in a server's name."""
+    address, port, _ = server.partition(":")[2].rsplit(":", 2)
+    return address, int(port)
 
 
 def is_http1_server(server: str) -> bool:
@@ -86,13 +128,19 @@ def build_servers(slot: RouteSlot) -> dict[str, dict[str, str]]:
                 is_http1 = slot.speaks_http1.get(task_id, is_http1_by_default)
             else:
                 is_http1 = route.http.protocol is TaskProtocol.HTTP1
-            servers[http_backend].update(_build_server(route, task_id, "h1" if is_http1 else "h2"))
+            protocol = "h1" if is_http1 else "h2"
+            servers[http_backend].update(_build_server(route, task_id, protocol))
+            servers[http_backend + REPEATABLE_SUFFIX].update(
+                _build_server(route, task_id, protocol, _REPEATABLE_SERVER_OPTIONS)
+            )
             if grpc_backend != http_backend:
                 servers[grpc_backend].update(_build_server(route, task_id, "h2"))
     return servers
 
 
-def _build_server(route: ProxyRoute, task_id: str, protocol: str) -> dict[str, str]:
+def _build_server(
+    route: ProxyRoute, task_id: str, protocol: str, options: str = _SERVER_OPTIONS
+) -> dict[str, str]:
     address, port = ip_address(route.tasks[task_id]), route.http.port
-    settings = f"ipv{address.version}@{address}:{port} proto {protocol} {_SERVER_OPTIONS}"
+    settings = f"ipv{address.version}@{address}:{port} proto {protocol} {options}"
     return {f"{task_id}:{address}:{port}:{protocol}": settings}

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from engine.gateway.core.haproxy.backends import REPEATABLE_SUFFIX
 from engine.gateway.core.haproxy.entries import (
     HOSTS,
     PROXIES,
@@ -41,6 +42,7 @@ _PLAIN_TEXT: Final = "content-type text/plain"
 _COUNT_REQUEST: Final = (
     "http-request track-sc1 var(txn.plan),field(4,~),set-var(txn.key) table requests"
 )
+_MAX_REPEATABLE_BODY_BYTES: Final = 16384
 MAX_WAITING_REQUESTS: Final = 1000
 """The limit for each service, so that one that cannot start leaves connections for the others."""
 
@@ -142,7 +144,31 @@ use_backend none if {{ var(txn.waited) -m found }} \
 use_backend successor unless {_is_set("txn.plan")}
 use_backend %[var(txn.plan),field(3,~)] \
     if {{ req.fhdr(content-type) -m reg '^application/grpc($|[+;])' }}
+{_render_repeatable_rules()}
 use_backend %[var(txn.plan),field(2,~)]
+"""
+
+
+def _render_repeatable_rules() -> str:
+    """Return the rules that select the backend for repeatable requests, if there is a spare task.
+
+    A request is repeatable if its method is idempotent (RFC 9110, 9.2.2), and it fits into a
+    buffer. WebSockets and event streams are left out, so that they outlast a short outage.
+    """
+    backend = "var(txn.plan),field(2,~)"
+    conditions = "has_spare !is_streamed has_quick_task"
+    return rf"""
+acl is_streamed req.hdr_val(content-length) gt {_MAX_REPEATABLE_BODY_BYTES}
+acl is_streamed req.fhdr(transfer-encoding) -m found
+acl is_streamed req.fhdr(expect) -m found
+acl is_streamed req.fhdr(upgrade) -m found
+acl is_streamed req.fhdr(accept) -m beg -i text/event-stream
+acl has_spare {backend},nbsrv gt 1
+acl has_quick_task {backend},concat({REPEATABLE_SUFFIX}),nbsrv gt 0
+# Over HTTP/2, a body of unknown length has no header at all.
+use_backend %[{backend}]{REPEATABLE_SUFFIX} \
+    if {{ method GET HEAD OPTIONS DELETE }} {conditions} \
+    || {{ method PUT }} {{ req.fhdr(content-length) -m found }} {conditions}
 """
 
 

@@ -75,6 +75,7 @@ class GatewayHarness:
         self.api = RuntimeApi(directory)
         self.client = new_client()
         self.held = 0
+        self.received: list[tuple[str, str, str]] = []  # the task, method and path of each request
         self.release = asyncio.Event()
         self._addresses: dict[str, str] = {}
         self._runners: list[web.BaseRunner] = []
@@ -95,6 +96,16 @@ class GatewayHarness:
             await runner.setup()
             await web.TCPSite(runner, self.address_of(task), TASK_PORT).start()
             self._runners.append(runner)
+
+    def cut_off(self, task: str) -> None:
+        """Drop all packets from and to a task, as if its node had lost its power."""
+        address = self.address_of(task)
+        chain = "chain input { type filter hook input priority 0;"
+        rules = f"ip daddr {address} drop; ip saddr {address} drop;"
+        run("nft", f"table ip cut-{task} {{ {chain} {rules} }}; }}")
+
+    def reconnect(self, task: str) -> None:
+        run("nft", f"delete table ip cut-{task}")
 
     def route(
         self, *tasks: str, service: str = "web", has_internal_clients: bool = False, **http: Any
@@ -156,6 +167,7 @@ class GatewayHarness:
 
     async def _handle(self, task: str, request: web.BaseRequest) -> web.StreamResponse:
         response = web.Response(text=task)
+        self.received.append((task, request.method, request.path))
         match request.path.split("/")[1:]:
             case ["status", status]:
                 response.set_status(int(status))

@@ -24,9 +24,9 @@ def protocols(slot: RouteSlot) -> dict[str, list[str]]:
 @pytest.mark.parametrize(
     ("protocol", "expected"),
     [
-        (TaskProtocol.AUTO, {"7.stable": ["h1"], "7.grpc": ["h2"]}),
-        (TaskProtocol.HTTP1, {"7.stable": ["h1"]}),
-        (TaskProtocol.H2C, {"7.stable": ["h2"], "7.grpc": ["h2"]}),
+        (TaskProtocol.AUTO, {"7.stable": ["h1"], "7.stable.repeatable": ["h1"], "7.grpc": ["h2"]}),
+        (TaskProtocol.HTTP1, {"7.stable": ["h1"], "7.stable.repeatable": ["h1"]}),
+        (TaskProtocol.H2C, {"7.stable": ["h2"], "7.stable.repeatable": ["h2"], "7.grpc": ["h2"]}),
     ],
 )
 def test_protocol_decides_the_servers(protocol: TaskProtocol, expected: object) -> None:

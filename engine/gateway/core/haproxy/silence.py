@@ -1,0 +1,67 @@
+"""Decide when to abort a connection to a task whose node no longer answers.
+
+A task may be slow, or out of reach. The kernel tells the two apart: however slow a task
+is, its node acknowledges data and keep-alive probes.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from msgspec import Struct
+
+from engine.gateway.core.haproxy.backends import is_repeatable_backend, parse_server_address
+
+SHOW_DESCRIPTORS: Final = "show fd"
+# Connections for repeatable requests are probed after a second of silence.
+_REPEATABLE_SILENCE_S: Final = 1.1
+# With Linux's back-off, the seventh retransmission comes after 25 s or more.
+_MAX_RETRANSMITS: Final = 7
+_MAX_PROBES: Final = 3
+_SERVER_CONNECTION: Final = re.compile(r" lport=(\d+) .*?\bsv=([^/ ]+)/(\S+)")
+
+
+class TcpConnection(Struct, frozen=True, kw_only=True):
+    """The kernel's view of a connection to a task.
+
+    retransmits, probes:  the retransmissions and probes in a row that have not been answered.
+    silent_s:             the time since the last acknowledgement.
+    awaits_response:      no data has arrived since data was last sent.
+    """
+
+    local_port: int
+    address: str
+    port: int
+    retransmits: int = 0
+    probes: int = 0
+    silent_s: float = 0.0
+    round_trip_s: float = 0.0
+    awaits_response: bool = True
+
+
+def should_abort(connection: TcpConnection, *, is_repeatable: bool, is_removed: bool) -> bool:
+    """Return whether to abort a connection.
+
+    is_removed:  the task has left its route, so one unanswered packet is evidence enough.
+    """
+    if connection.retransmits >= _MAX_RETRANSMITS or connection.probes >= _MAX_PROBES:
+        return is_removed or is_repeatable
+    is_unanswered = (
+        connection.retransmits + connection.probes > 0 if is_removed else connection.retransmits > 1
+    )
+    return (
+        is_repeatable
+        and is_unanswered
+        and connection.awaits_response
+        and connection.silent_s >= _REPEATABLE_SILENCE_S + 2 * connection.round_trip_s
+    )
+
+
+def parse_repeatable_connections(response: str) -> set[tuple[int, str, int]]:
+    """Return the local port, address and port of each connection for repeatable requests."""
+    return {
+        (int(port), *parse_server_address(server))
+        for port, backend, server in _SERVER_CONNECTION.findall(response)
+        if is_repeatable_backend(backend)
+    }

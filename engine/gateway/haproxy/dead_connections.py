@@ -1,0 +1,118 @@
+"""Abort the connections to tasks whose node has fallen silent.
+
+To HAProxy, an aborted socket looks like a reset by the task: it sends a repeatable request to
+another task, and fails any other. Its own `shutdown sessions` would fail both. Without this, the
+kernel would retransmit a request for 15 minutes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, Never
+
+import structlog
+
+from engine.adapters.own_thread import run_in_new_thread
+from engine.gateway.core.haproxy.backends import parse_server_address
+from engine.gateway.core.haproxy.silence import (
+    SHOW_DESCRIPTORS,
+    TcpConnection,
+    parse_repeatable_connections,
+    should_abort,
+)
+from engine.gateway.haproxy.runtime_api import RuntimeApi
+from engine.gateway.haproxy.tcp_sockets import abort_connections, list_unanswered_connections
+from engine.gateway.haproxy.worker import HaProxyWorker
+from process.clock import Clock
+from process.tasks import wait_first
+
+log = structlog.get_logger(__name__)
+
+_FAST_POLL_S: Final = 0.1
+_FAST_POLLS: Final = 20
+_SLOW_POLL_S: Final = 2.0
+_STANDBY_POLL_S: Final = 0.25
+_PAUSE_PER_POLL_TIME: Final = 4
+
+
+class DeadConnections:
+    """Polls the connections of removed tasks, for as long as there are any."""
+
+    def __init__(self, clock: Clock, get_worker: Callable[[], HaProxyWorker | None]) -> None:
+        self._clock = clock
+        self._get_worker = get_worker
+        self._has_change = asyncio.Event()
+
+    def record_change(self) -> None:
+        """Record that tasks may have been removed."""
+        self._has_change.set()
+
+    async def run(self, namespace: Path) -> Never:
+        """Abort dead connections until cancelled."""
+        while True:
+            await self._has_change.wait()
+            try:
+                await self._poll(namespace)
+            except OSError as error:
+                log.info("gateway.connections_not_checked", reason=str(error))
+
+    async def _poll(self, namespace: Path) -> None:
+        polls = 0
+        while True:
+            if self._has_change.is_set():
+                self._has_change.clear()
+                polls = 0
+            worker = self._get_worker()
+            if worker is None or not (servers := await worker.list_busy_disabled_servers()):
+                return
+            started_s = self._clock.now_s()
+            await abort_dead_connections(worker.api, namespace, servers)
+            polls += 1
+            await self._clock.sleep(_compute_pause_s(_FAST_POLL_S, self._clock.now_s() - started_s))
+            if polls >= _FAST_POLLS:
+                await wait_first(self._clock.sleep(_SLOW_POLL_S), self._has_change.wait())
+
+
+async def abort_dead_connections(
+    api: RuntimeApi, namespace: Path, removed_servers: Collection[str] = ()
+) -> None:
+    """Abort the gateway's connections whose tasks do not answer. Errors: OSError."""
+    removed = set(map(parse_server_address, removed_servers))
+    connections = await run_in_new_thread(lambda: list_unanswered_connections(namespace))
+
+    def select(is_repeatable: Callable[[TcpConnection], bool]) -> list[bytes]:
+        return [
+            handle
+            for handle, connection in connections.items()
+            if should_abort(
+                connection,
+                is_repeatable=is_repeatable(connection),
+                is_removed=(connection.address, connection.port) in removed,
+            )
+        ]
+
+    # HAProxy's list has all its connections, so it is read only if the answer depends on it.
+    if not select(lambda _: True):
+        return
+    repeatable = parse_repeatable_connections((await api.run([SHOW_DESCRIPTORS]))[0])
+    if handles := select(lambda tcp: (tcp.local_port, tcp.address, tcp.port) in repeatable):
+        await run_in_new_thread(lambda: abort_connections(namespace, handles))
+        log.info("gateway.connections_aborted", count=len(handles))
+
+
+async def watch_without_daemon(directory: Path, namespace: Path, clock: Clock) -> Never:
+    """Abort dead connections until cancelled, while no daemon removes unreachable tasks."""
+    api = RuntimeApi(directory)
+    while True:
+        started_s = clock.now_s()
+        with suppress(OSError):  # HAProxy may be restarting
+            await abort_dead_connections(api, namespace)
+        await clock.sleep(_compute_pause_s(_STANDBY_POLL_S, clock.now_s() - started_s))
+
+
+def _compute_pause_s(interval_s: float, elapsed_s: float) -> float:
+    """Return the pause after a poll, which is longer if there are very many connections."""
+    return min(max(interval_s, _PAUSE_PER_POLL_TIME * elapsed_s), _SLOW_POLL_S)
