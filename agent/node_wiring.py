@@ -28,6 +28,7 @@ from agent.adapters.engine_overlay import EngineOverlay
 from agent.adapters.engine_volumes import list_named_volumes
 from agent.adapters.interfaces import list_interfaces
 from agent.adapters.limited_sockets import LimitedSockets
+from agent.adapters.overlay_journal import OverlayJournal
 from agent.adapters.relay_client import GrpcRelays
 from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsTaskFiles
@@ -109,6 +110,7 @@ def new_node(
         clock,
         lambda: certificates.node_id,
         lambda: nodes[0].data_path_address,
+        OverlayJournal(engine.containers.settings.current.exec_root),
     )
     engine.overlay.state.attachments = ManagerAttachments(overlays)
     settings = engine.containers.settings
@@ -215,6 +217,7 @@ async def remove_tasks(engine: Engine, node_id: str) -> None:
     engine.overlay.state.attachments = NoAttachments()
     engine.containers.networks.store.avoided_subnets.clear()
     overlay = EngineOverlay(engine.overlay)
+    await OverlayJournal(engine.containers.settings.current.exec_root).remove()
     await _log_failure(close_gateway(engine.overlay))
     await overlay.set_keys(())
     for network_id in overlay.network_ids():

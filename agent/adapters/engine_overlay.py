@@ -15,7 +15,7 @@ from agent.overlay.mtu import diagnose_mtu
 from api.node_networks import is_node_local
 from api.types.cluster_networks import ClusterNetwork
 from api.types.connections import ConnectionCounts
-from api.types.gateway import GatewayReport
+from api.types.gateway import GatewayReport, HostCertificate
 from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
 from engine.networks.record import SWARM
 from engine.networks.sandbox import INGRESS_SANDBOX
@@ -25,6 +25,7 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import age_flows, delete_unanswered_flows
 from engine.overlay.gateway import prepare_routes
 from engine.overlay.ingress import close_ingress
+from engine.overlay.namespace import list_overlay_networks
 from engine.overlay.networks import put_overlay, remove_overlay
 from engine.overlay.record import build_overlay_record
 from engine.overlay.update import apply_update
@@ -55,6 +56,11 @@ class EngineOverlay:
     def network_ids(self) -> set[str]:
         """Return the ids of the swarm networks that the engine knows."""
         return {network.id for network in self._env.store.all() if network.scope == SWARM}
+
+    def is_adopted(self) -> bool:
+        """Return whether sandboxes on overlay networks have outlived the previous daemon."""
+        sandboxes = filter(None, map(self._env.store.sandbox, self._env.state.restored))
+        return any(list_overlay_networks(self._env, sandbox) for sandbox in sandboxes)
 
     def attachments(self) -> set[tuple[str, str]]:
         """Return the (container id, network id) of each attachment of a standalone container.
@@ -143,6 +149,11 @@ class EngineOverlay:
     def has_route(self, service_id: str) -> bool:
         """Return whether a service has an HTTP route on any network of this node."""
         return self._env.state.has_route(service_id)
+
+    def list_certificates(self, service_id: str) -> list[HostCertificate]:
+        """Return the certificates that the HTTP gateway has for a service."""
+        gateway = self._env.state.gateway
+        return [] if gateway is None else gateway.list_certificates(service_id)
 
     async def list_draining_tasks(self) -> frozenset[str]:
         """Return the ids of removed targets that still serve requests from the HTTP gateway."""

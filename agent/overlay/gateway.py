@@ -75,11 +75,12 @@ class GatewayMonitor:
         self._data_plane = data_plane
         self._clock = clock
         self._updated = asyncio.Event()
-        self._has_gateway = asyncio.Event()
+        self._may_have_gateway = asyncio.Event()
 
     def record_update(self) -> None:
         """Record that an update was applied, which may have started a gateway."""
         self._updated.set()
+        self._may_have_gateway.set()
 
     async def report(self, dispatcher: DispatcherClient, session_id: str) -> None:
         """Send a report at the start of a session, and again whenever it changes."""
@@ -93,18 +94,20 @@ class GatewayMonitor:
             if report != last_sent and await _send_report(dispatcher, session_id, report):
                 last_sent = report
             if current_report is None and report == last_sent:
-                self._has_gateway.clear()
                 await self._updated.wait()
             else:
-                self._has_gateway.set()
                 await self._clock.sleep(_REPORT_INTERVAL_S)
 
     async def repair(self) -> None:
         """Periodically retry the gateway operations that have failed."""
         while True:
-            await self._has_gateway.wait()
+            await self._may_have_gateway.wait()
             await self._clock.sleep(_REPAIR_INTERVAL_S)
-            await self._data_plane.repair_gateway()
+            self._may_have_gateway.clear()
+            # The gateway notices problems while it makes a report, also one that is not sent.
+            if await self._data_plane.gateway_report() is not None:
+                self._may_have_gateway.set()
+                await self._data_plane.repair_gateway()
 
 
 async def _send_report(

@@ -2,7 +2,8 @@
 
 The managers announce the networks that this node needs. A network that is no longer announced is
 removed ("dropped") once no container uses it. Each applied update is acknowledged, so that a task
-stops only after all nodes have removed it from load balancing.
+stops only after all nodes have removed it from load balancing. It is saved first, so that the next
+daemon has the networks' state even if it reaches no manager.
 """
 
 from __future__ import annotations
@@ -14,12 +15,14 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import structlog
+from msgspec.structs import replace
 
+from agent.core.overlay_state import add_certificates
 from agent.core.overlay_updates import merge_updates
 from agent.overlay.connections import ConnectionCounter
 from agent.overlay.gateway import GatewayMonitor, UpdateAcknowledger
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
-from agent.ports.overlay import OverlayDataPlane
+from agent.ports.overlay import OverlayDataPlane, SavedOverlays
 from api.errors import SkepError, Unavailable, Unsupported
 from api.node_networks import is_node_local
 from api.types.cluster_networks import ClusterNetwork
@@ -48,8 +51,11 @@ _FLOW_POLL_S = 1.0
 _POLLS_PER_FLOW_AGING = 14
 _KEY_POLL_S = 60.0
 # How long a task's shutdown waits for all nodes to confirm the update that retires it ("settle").
-# Must exceed the time in which a disconnected node either reconnects or is marked as down.
+# The wait is repeated for as long as a disconnected node has to return before it is marked as down,
+# but a long heartbeat period must not stall every update.
 _SETTLE_TIMEOUT_S = 5.0
+_SETTLE_HEARTBEATS = 3
+_MAX_SETTLE_S = 60.0
 _DRAIN_RETRY_S = 0.5
 _DRAIN_ATTEMPTS = 30
 
@@ -65,6 +71,7 @@ class OverlaySync:
     """Applies the managers' overlay updates on this node, and attaches containers to networks.
 
     `node_id` and `address` (the node's VXLAN endpoint) are callables because both may change.
+    `heartbeat_s` is the cluster's heartbeat period.
     """
 
     def __init__(
@@ -73,7 +80,10 @@ class OverlaySync:
         clock: Clock,
         node_id: Callable[[], str],
         address: Callable[[], str],
+        saved: SavedOverlays | None = None,
     ) -> None:
+        self.heartbeat_s = 0.0
+        self._saved = saved
         self._data_plane = data_plane
         self._clock = clock
         self._node_id = node_id
@@ -118,6 +128,7 @@ class OverlaySync:
         a new leader is elected.
         """
         failures = 0
+        settle_s = min(_SETTLE_HEARTBEATS * self.heartbeat_s, _MAX_SETTLE_S)
         while failures < (_DRAIN_ATTEMPTS if serves_http else 1):
             if failures:
                 await self._clock.sleep(_DRAIN_RETRY_S)
@@ -126,7 +137,7 @@ class OverlaySync:
                 failures += 1
             elif response.is_draining:
                 failures, serves_http = 0, True
-            else:
+            elif response.is_settled or (settle_s := settle_s - _SETTLE_TIMEOUT_S) <= 0:
                 return
 
     async def _query_settled(self, task_id: str) -> PropagationStatus | None:
@@ -247,6 +258,27 @@ class OverlaySync:
             self._pending_removal.add(network.ID)  # cancelled if the update arrives
         await self._data_plane.put(network, self._address())
 
+    async def restore(self) -> None:
+        """Apply the state that the previous daemon saved. Call it before the first session.
+
+        The state is as old as the kernel's, which has served meanwhile. After a reboot, its
+        addresses may belong to other tasks, so the node waits for the managers.
+        """
+        if self._saved is None:
+            return
+        if not self._data_plane.is_adopted():
+            await self._saved.remove()
+        elif (update := await self._saved.load(self._node_id())) is not None:
+            known_ids = self._data_plane.network_ids()
+            networks = tuple(saved for saved in update.networks if saved.network_id in known_ids)
+            update = replace(update, networks=networks)
+            await self.apply_update(add_certificates(update, self._data_plane.list_certificates))
+            log.info("overlay.restored", networks=len(networks))
+
+    async def run(self) -> None:
+        """Delete outdated flows and repair the gateway, with or without a session."""
+        await wait_first(self._age_flows(), self._gateway.repair())
+
     def session_loops(
         self, dispatcher: DispatcherClient, session_id: str
     ) -> list[Coroutine[Any, Any, None]]:
@@ -255,11 +287,9 @@ class OverlaySync:
             self._watch_updates(dispatcher, session_id),
             self._drop_unused_networks(),
             self._release_loop(dispatcher, session_id),
-            self._age_flows(),
             self._watch_keys(dispatcher, session_id),
             self.connections.poll_counts(),
             self._gateway.report(dispatcher, session_id),
-            self._gateway.repair(),
             self._acknowledger.watch_draining_tasks(dispatcher, session_id),
         ]
 
@@ -344,6 +374,8 @@ class OverlaySync:
                 self._changed.notify()
                 if not await self.apply_update(update) and resync is None:
                     resync = asyncio.ensure_future(self._close_later(inbox, resync_after_s))
+                if self._saved is not None:
+                    await self._saved.save(update, self._node_id())
                 await self._acknowledger.confirm(dispatcher, session_id, update.sequence)
             if not receiver.done():
                 return False

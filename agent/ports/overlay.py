@@ -11,8 +11,22 @@ from typing import Protocol
 
 from api.types.cluster_networks import ClusterNetwork
 from api.types.connections import ConnectionCounts
-from api.types.gateway import GatewayReport
+from api.types.gateway import GatewayReport, HostCertificate
 from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
+
+
+class SavedOverlays(Protocol):
+    """The applied updates, kept for the next daemon. Failures are only logged."""
+
+    async def load(self, node_id: str) -> OverlayUpdate | None:
+        """Return this node's saved state as a complete update, without keys and certificates."""
+        ...
+
+    async def save(self, update: OverlayUpdate, node_id: str) -> None:
+        """Add an update. The first one of a daemon must be complete."""
+
+    async def remove(self) -> None:
+        """Discard the saved state."""
 
 
 class OverlayDataPlane(Protocol):
@@ -20,6 +34,10 @@ class OverlayDataPlane(Protocol):
 
     def network_ids(self) -> set[str]:
         """Return the ids of the overlay networks that the engine knows."""
+        ...
+
+    def is_adopted(self) -> bool:
+        """Return whether sandboxes on overlay networks have outlived the previous daemon."""
         ...
 
     def attachments(self) -> set[tuple[str, str]]:
@@ -73,6 +91,10 @@ class OverlayDataPlane(Protocol):
 
     def has_route(self, service_id: str) -> bool:
         """Return whether a service has an HTTP route on any network of this node."""
+        ...
+
+    def list_certificates(self, service_id: str) -> list[HostCertificate]:
+        """Return the certificates that the HTTP gateway has for a service."""
         ...
 
     async def list_draining_tasks(self) -> frozenset[str]:

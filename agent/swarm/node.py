@@ -298,6 +298,7 @@ class SwarmNode:
                 await self._start_role(group, mode)
                 group.create_task(self._env.worker.run(), name="swarm.tasks")
                 group.create_task(self._env.watch_disks(), name="swarm.disks")
+                group.create_task(self._env.overlays.run(), name="swarm.overlays")
                 group.create_task(self._tunnels.run(), name="swarm.tunnels")
                 group.create_task(self._run_session(), name="swarm.session")
                 group.create_task(self._follow_events(), name="swarm.events")
@@ -367,6 +368,7 @@ class SwarmNode:
         await self._save(self.state)
 
     async def _run_session(self) -> None:
+        await self._env.overlays.restore()
         while self._env.certificates.credentials is None:
             await self._env.certificates.changed()
         peers = ManagerPeers().with_managers(
@@ -451,6 +453,7 @@ class SwarmNode:
         await self._env.follow_compatibility_level(message.compatibility_level)
         self._env.health.spread_s = message.reconnect_window_s
         self._env.set_address_ranges(message.address_pools, message.node_blocks, self.state.local)
+        self._env.overlays.heartbeat_s = message.heartbeat_s
         self._has_session = True
         self._membership_error = ""
         certificates = self._env.certificates

@@ -9,7 +9,7 @@ from agent.overlay.sync import OverlaySync
 from api.errors import Internal
 from api.types.cluster_networks import ClusterNetwork
 from api.types.connections import ConnectionCounts
-from api.types.gateway import GatewayReport
+from api.types.gateway import GatewayReport, HostCertificate
 from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
 from process.clock import Clock
 
@@ -35,10 +35,21 @@ class FakeOverlayPlane:
         self.draining_tasks: frozenset[str] = frozenset()
         self.report: GatewayReport | None = None
         self.repairs = 0
+        self.has_sandboxes = True
+        self.certificates: list[HostCertificate] = []
 
     def network_ids(self) -> set[str]:
         """Return the ids of the stored networks."""
         return set(self.networks)
+
+    def is_adopted(self) -> bool:
+        """Return `has_sandboxes`."""
+        return self.has_sandboxes
+
+    def list_certificates(self, service_id: str) -> list[HostCertificate]:
+        """Return the prepared certificates."""
+        del service_id
+        return self.certificates
 
     def attachments(self) -> set[tuple[str, str]]:
         """Return no attachments."""

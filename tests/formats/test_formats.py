@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.adapters import overlay_journal
 from agent.core.node_state import VERSION as NODE_VERSION
 from api import wire_version
 from api.formats import CLUSTER_SCHEMA, FILES
@@ -34,6 +35,7 @@ FORMATS_PAGE = Path(__file__).parents[2] / "docs" / "formats.md"
 VERSIONS: Mapping[str, int] = {
     "engine.db": len(ENGINE_STEPS),
     "tasks.db": len(ENGINE_STEPS),
+    "overlay.journal": overlay_journal.VERSION,
     "node.json": NODE_VERSION,
     "keys.json": KeyFile(kek_digest="", keys=()).version,
     "raft.db": raft_open.FILE_VERSION,

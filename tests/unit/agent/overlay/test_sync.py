@@ -47,9 +47,8 @@ class OverlayHarness:
     @asynccontextmanager
     async def session(self) -> AsyncIterator[None]:
         """Run the loops of a session."""
-        loops = [
-            asyncio.ensure_future(loop) for loop in self.overlays.session_loops(self.manager, "s")
-        ]
+        coroutines = self.overlays.run(), *self.overlays.session_loops(self.manager, "s")
+        loops = [asyncio.ensure_future(loop) for loop in coroutines]
         try:
             yield
         finally:

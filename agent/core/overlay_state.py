@@ -1,0 +1,119 @@
+"""The sum of the overlay updates that a node has applied, in the form in which it is saved."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from api.types.cluster_networks import ClusterNetwork
+from api.types.gateway import HostCertificate
+from api.types.overlay import Member, NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
+
+
+@dataclass(slots=True)
+class _Network:
+    network: ClusterNetwork
+    members: dict[str, Member] = field(default_factory=dict)
+    services: dict[str, OverlayService] = field(default_factory=dict)
+    # Kept apart from the services, so that a change costs the same in a service of any size.
+    targets: dict[str, dict[str, int]] = field(default_factory=dict)
+
+    def apply(self, update: NetworkUpdate) -> None:
+        for service_id in update.removed_services:
+            self.services.pop(service_id, None)
+            self.targets.pop(service_id, None)
+        self.members.update((member.id, member) for member in update.members)
+        for service in update.services:
+            self.services[service.id], self.targets[service.id] = service, dict(service.targets)
+        for change in update.targets:
+            self._change_targets(change)
+        for member_id in update.removed_members:
+            self.members.pop(member_id, None)
+
+    def _change_targets(self, change: TargetsChange) -> None:
+        if (targets := self.targets.get(change.service_id)) is not None:
+            targets.update(change.targets)
+            for member_id in change.removed:
+                targets.pop(member_id, None)
+
+
+class AppliedUpdates:
+    """Adds up updates into the one complete update that has the same effect."""
+
+    def __init__(self) -> None:
+        self._networks: dict[str, _Network] = {}
+
+    def add(self, update: OverlayUpdate) -> None:
+        """Add an update. The cost depends only on its size."""
+        if update.is_complete:
+            self._networks.clear()
+        for change in update.networks:
+            if change.is_gone:
+                self._networks.pop(change.network_id, None)
+            elif change.network is not None:
+                self._networks[change.network_id] = _Network(change.network)
+            if (network := self._networks.get(change.network_id)) is not None:
+                network.apply(change)
+
+    def to_update(self) -> OverlayUpdate:
+        """Return the complete update, without encryption keys."""
+        networks = (
+            NetworkUpdate(
+                network_id=network_id,
+                network=state.network,
+                members=tuple(state.members.values()),
+                services=tuple(
+                    replace(service, targets=dict(state.targets[service.id]))
+                    for service in state.services.values()
+                ),
+            )
+            for network_id, state in self._networks.items()
+        )
+        return OverlayUpdate(is_complete=True, networks=tuple(networks))
+
+
+def remove_secrets(update: OverlayUpdate) -> OverlayUpdate:
+    """Return the update without encryption keys, and with only the names of its certificates."""
+
+    def strip(service: OverlayService) -> OverlayService:
+        assert service.http is not None
+        names = tuple(replace(certificate, pem=b"") for certificate in service.http.certificates)
+        return replace(service, http=replace(service.http, certificates=names))
+
+    return replace(_map_https_services(update, strip), keys=None)
+
+
+def add_certificates(
+    update: OverlayUpdate, list_certificates: Callable[[str], Sequence[HostCertificate]]
+) -> OverlayUpdate:
+    """Put the certificates back that `remove_secrets` took out, given each service's.
+
+    A service with a missing certificate loses its host names, which must not become plain HTTP.
+    """
+
+    def fill(service: OverlayService) -> OverlayService:
+        assert service.http is not None
+        known = {certificate.names: certificate for certificate in list_certificates(service.id)}
+        wanted = [certificate.names for certificate in service.http.certificates]
+        if known.keys() >= set(wanted):
+            http = replace(service.http, certificates=tuple(known[names] for names in wanted))
+        else:
+            http = replace(service.http, certificates=(), hosts=())
+        return replace(service, http=http)
+
+    return _map_https_services(update, fill)
+
+
+def _map_https_services(
+    update: OverlayUpdate, convert: Callable[[OverlayService], OverlayService]
+) -> OverlayUpdate:
+    def convert_network(network: NetworkUpdate) -> NetworkUpdate:
+        services = (
+            convert(service) if service.http and service.http.certificates else service
+            for service in network.services
+        )
+        return replace(network, services=tuple(services))
+
+    return replace(update, networks=tuple(map(convert_network, update.networks)))

@@ -1,0 +1,182 @@
+"""A daemon gets its overlay state back from the journal of the previous one."""
+
+import asyncio
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from agent.adapters.overlay_journal import FILE, OverlayJournal
+from agent.core.overlay_state import AppliedUpdates
+from agent.core.overlay_updates import merge_updates
+from agent.overlay.sync import OverlaySync
+from api.types.gateway import GatewayReport, HostCertificate, HostRule, HttpRoute
+from api.types.overlay import (
+    Member,
+    NetworkUpdate,
+    OverlayKey,
+    OverlayService,
+    OverlayUpdate,
+    PropagationStatus,
+    TargetsChange,
+)
+from process.tasks import cancel
+from tests.unit.agent.overlay.test_sync import OverlayHarness, full_update
+from tests.unit.agent.waiting import until
+
+CERTIFICATE = HostCertificate(names=("shop.test",), pem=b"the private key")
+WEB = OverlayService(
+    id="web",
+    names=("web",),
+    targets={"t1": 1},
+    port_subnets={("tcp", 80): ("10.1.0.0/16",)},
+    http=HttpRoute(port=80, hosts=(HostRule(name="shop.test"),), certificates=(CERTIFICATE,)),
+)
+
+
+def member(name):
+    return Member(id=name, names=(name,), addresses=("10.0.0.2",), node_id="other")
+
+
+def replace_task(old, new):
+    targets = TargetsChange(service_id="web", targets={new: 1}, removed=(old,))
+    return NetworkUpdate(
+        network_id="a", members=(member(new),), removed_members=(old,), targets=(targets,)
+    )
+
+
+FIRST = OverlayUpdate(
+    is_complete=True,
+    networks=(replace(full_update("a"), members=(member("t1"),), services=(WEB,)),),
+    keys=(OverlayKey(1, b"the network key"),),
+)
+
+
+def start_daemon(exec_root, node_id="n"):
+    harness = OverlayHarness()
+    harness.plane.networks["a"] = full_update("a").network
+    harness.plane.certificates = [CERTIFICATE]
+    harness.overlays = OverlaySync(
+        harness.plane, harness.clock, lambda: node_id, lambda: "10.0.0.1", OverlayJournal(exec_root)
+    )
+    return harness
+
+
+async def run_first_daemon(exec_root):
+    harness = start_daemon(exec_root)
+    confirmed = asyncio.Queue()
+    harness.manager.confirm_overlays = lambda _session, sequence, _tasks: confirmed.put(sequence)
+    async with harness.session():
+        harness.manager.overlay_updates.put_nowait(FIRST)
+        await confirmed.get()
+        harness.send_update(1, replace_task("t1", "t2"))
+        await confirmed.get()
+
+
+async def test_confirmed_state_is_restored_and_no_key_is_written(tmp_path):
+    await run_first_daemon(tmp_path)
+    harness = start_daemon(tmp_path)
+
+    await harness.overlays.restore()
+
+    services = (replace(WEB, targets={"t2": 1}),)
+    expected = replace(full_update("a"), members=(member("t2"),), services=services)
+    assert (harness.plane.applied, harness.plane.keys) == ([expected], [])
+    content = (tmp_path / FILE).read_bytes()
+    assert (b"private key" in content, b"network key" in content) == (False, False)
+
+
+async def test_host_name_whose_certificate_is_lost_is_not_served_in_the_clear(tmp_path):
+    await run_first_daemon(tmp_path)
+    harness = start_daemon(tmp_path)
+    harness.plane.certificates = []
+
+    await harness.overlays.restore()
+
+    assert harness.plane.applied[0].services[0].http == HttpRoute(port=80)
+
+
+async def test_state_is_discarded_after_a_reboot(tmp_path):
+    await run_first_daemon(tmp_path)
+    harness = start_daemon(tmp_path)
+    harness.plane.has_sandboxes = False
+
+    await harness.overlays.restore()
+
+    assert (harness.plane.applied, list(tmp_path.iterdir())) == ([], [])
+
+
+async def test_state_of_another_node_is_ignored(tmp_path):
+    await run_first_daemon(tmp_path)
+
+    assert await OverlayJournal(tmp_path).load("other") is None
+
+
+async def test_cut_journal_yields_an_earlier_state_or_none(tmp_path):
+    await run_first_daemon(tmp_path)
+    content, states = (tmp_path / FILE).read_bytes(), []
+    for length in range(0, len(content), 7):
+        (tmp_path / FILE).write_bytes(content[:length])
+        update = await OverlayJournal(tmp_path).load("n")
+        states.append(update and update.networks[0].members)
+
+    assert list(dict.fromkeys(states)) == [None, (member("t1"),)]
+
+
+async def test_journal_stays_small_and_returns_after_a_failed_write(tmp_path):
+    journal = OverlayJournal(tmp_path)
+    await journal.save(FIRST, "n")
+    (tmp_path / FILE).unlink()
+    for number in range(1, 600):
+        update = OverlayUpdate(networks=(replace_task(f"t{number}", f"t{number + 1}"),))
+        await journal.save(update, "n")
+
+    assert (await journal.load("n")).networks[0].members == (member("t600"),)
+    assert (tmp_path / FILE).stat().st_size < 70_000
+
+
+@given(st.lists(st.tuples(st.sampled_from("123"), st.sampled_from("456")), max_size=6))
+def test_sum_of_updates_equals_their_merge(swaps):
+    stepwise, at_once, merged = AppliedUpdates(), AppliedUpdates(), FIRST
+    stepwise.add(FIRST)
+    for index, pair in enumerate(swaps):
+        old, new = pair if index % 2 else reversed(pair)
+        update = OverlayUpdate(networks=(replace_task(f"t{old}", f"t{new}"),))
+        stepwise.add(update)
+        merged = merge_updates(merged, update)
+    at_once.add(merged)
+
+    (first,), (second,) = stepwise.to_update().networks, at_once.to_update().networks
+    assert (set(first.members), first.services) == (set(second.members), second.services)
+
+
+async def test_gateway_is_repaired_without_a_session(tmp_path):
+    await run_first_daemon(tmp_path)
+    harness = start_daemon(tmp_path)
+    harness.plane.report = GatewayReport(problem="port 80")
+    running = asyncio.create_task(harness.overlays.run())
+
+    await harness.overlays.restore()
+
+    await until(lambda: harness.clock.advance(1) or harness.plane.repairs > 1)
+    await cancel(running)
+
+
+@pytest.mark.parametrize(("heartbeat_s", "calls"), [(1, 1), (5, 3), (3600, 12)])
+async def test_stop_waits_while_a_disconnected_node_may_return(heartbeat_s, calls):
+    harness = OverlayHarness()
+    harness.overlays.heartbeat_s = heartbeat_s
+    asked = []
+
+    async def never_settled(_session_id, _timeout_s, task_id):
+        asked.append(task_id)
+        return PropagationStatus(is_settled=False)
+
+    harness.manager.wait_overlays_settled = never_settled
+    async with harness.session():
+        harness.send_update(1, full_update("a"), is_complete=True)
+        await until(lambda: harness.overlays.is_connected)
+        await harness.overlays.wait_for_drain("task")
+
+    assert asked == ["task"] * calls
