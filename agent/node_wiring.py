@@ -104,6 +104,7 @@ def new_node(
     health.set_path_source(
         partial(list_broken_paths, engine.overlay), partial(probe_paths, engine.overlay)
     )
+    health.add_problem_source("the host's network", engine.keeper.list_problems)
     nodes: list[SwarmNode] = []  # filled below: the node and its overlays refer to each other
     overlays = OverlaySync(
         EngineOverlay(engine.overlay, list_interfaces),

@@ -15,12 +15,13 @@ from functools import partial
 from bench.network_changes import measure_changes
 from bench.network_cluster import BenchCluster, bench_cluster
 from bench.network_dns import measure_dns
+from bench.network_flush import measure_flush
 from bench.network_reach import measure_reachability
 from bench.network_speed import measure_speed
 from bench.network_steady import measure_availability
 from bench.store import Report
 
-CASES = ("changes", "steady", "speed", "names", "reach")
+CASES = ("changes", "steady", "speed", "names", "reach", "flush")
 
 
 def main() -> int:
@@ -41,6 +42,7 @@ def main() -> int:
         "speed": measure_speed,
         "names": measure_dns,
         "reach": measure_reachability,
+        "flush": measure_flush,
     }
     selected_cases = [case for name, case in cases.items() if options.only in name]
     if selected_cases:

@@ -9,6 +9,7 @@ import structlog
 
 from engine.adapters.network.dns_server import DnsServers
 from engine.adapters.network.host_ports import BoundPorts
+from engine.adapters.network.host_ruleset import HostRuleset
 from engine.adapters.network.links import KernelLinks
 from engine.adapters.network.nftables import Nftables
 from engine.adapters.network.no_firewall import NoFirewall
@@ -20,6 +21,7 @@ from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.events.bus import EventBus
 from engine.networks.built_in import add_builtin_drivers
 from engine.networks.env import NetworksEnv
+from engine.networks.sandbox import HOST_NETNS
 from engine.networks.store import NetworkStore
 from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv
@@ -49,6 +51,7 @@ def create_networks_env(
     records: Records,
     events: EventBus,
     plugins: PluginCatalog,
+    ruleset: HostRuleset,
 ) -> NetworksEnv:
     """Return the environment of networks, which loads the plugins' driver at its first use."""
     current = settings.current
@@ -56,7 +59,7 @@ def create_networks_env(
     links = KernelLinks(current.exec_root / "netns", filters_loopback=4 in families)
     resources.callback(links.close)
     table = current.firewall_table
-    firewall = Nftables(table, families) if families else NoFirewall(table)
+    firewall = Nftables(table, families, ruleset) if families else NoFirewall(table)
     resources.callback(firewall.close)
     reservations = (
         host_ports.RootlessPorts(current.host_sockets_fd) if current.is_rootless else BoundPorts()
@@ -89,13 +92,13 @@ async def _create_remote_driver(
 
 
 def create_overlay_env(
-    settings: LiveSettings, resources: AsyncExitStack, networks: NetworksEnv
+    settings: LiveSettings, resources: AsyncExitStack, networks: NetworksEnv, ruleset: HostRuleset
 ) -> OverlayEnv:
     """Return the environment of overlay networks, and register all network drivers."""
     current = settings.current
     overlays = KernelOverlayNamespaces(current.exec_root / "overlay")
     resources.callback(overlays.close_socket)
-    nft = SandboxNft()
+    nft = SandboxNft({HOST_NETNS: ruleset})
     resources.callback(nft.close_all)
     health = HealthServers()
     resources.push_async_callback(health.set_counts, {})
@@ -110,7 +113,7 @@ def create_overlay_env(
         namespaces=overlays,
         nft=nft,
         flows=KernelFlows(),
-        encryption=KernelEsp(f"{current.firewall_table}-esp"),
+        encryption=KernelEsp(f"{current.firewall_table}-esp", ruleset),
         state=OverlayState(),
         health=health,
     )

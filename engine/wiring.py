@@ -18,6 +18,7 @@ from engine.adapters.kernel import LinuxKernel
 from engine.adapters.logs.log_delivery import RemoteLogDelivery
 from engine.adapters.logs.log_files import DiskLogFiles
 from engine.adapters.logs.log_rotator import DiskLogRotator
+from engine.adapters.network.host_ruleset import HostRuleset
 from engine.adapters.pinned_paths import BindMountPinner
 from engine.adapters.runtime.bundles import BundleDirectories
 from engine.adapters.runtime.chroot_archiver import ChrootArchiver
@@ -47,6 +48,7 @@ from engine.images.release import release_unused_layers
 from engine.images.release import restore as restore_images
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers, get_upload_limit
+from engine.keeper.wiring import HostKeeper
 from engine.network_wiring import create_networks_env, create_overlay_env
 from engine.networks.env import NetworksEnv
 from engine.networks.shut_down import shut_down as shut_down_networks
@@ -119,6 +121,7 @@ class Engine:
 
     containers: ContainersEnv
     overlay: OverlayEnv
+    keeper: HostKeeper
     build: BuildEnv
     build_server: LazyBuildServer
     system: SystemEnv
@@ -170,9 +173,12 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
             await adopt_directories(env.volumes)
         resources.push_async_callback(shut_down_volumes, env.volumes)
         resources.push_async_callback(shut_down_networks, env.networks)
+        resources.push_async_callback(engine.keeper.close)
+        await engine.keeper.watch()
         resources.push_async_callback(shut_down_containers, env)
         await restore_containers(env)
         await adopt_gateway(engine.overlay)
+        engine.keeper.run()
         await engine.build.cgroups.sweep()
         await release_unused_layers(env.images)  # interrupted build steps held them until now
         resources.push_async_callback(engine.build.running_steps.close)
@@ -198,8 +204,10 @@ async def _create_engine(
     host = LinuxHost(settings)
     store = ContainerStore(records)
     plugins = PluginCatalog(current.exec_root)
-    networks = create_networks_env(settings, resources, records, events, plugins)
-    overlay = create_overlay_env(settings, resources, networks)
+    ruleset = HostRuleset()
+    resources.callback(ruleset.close)
+    networks = create_networks_env(settings, resources, records, events, plugins, ruleset)
+    overlay = create_overlay_env(settings, resources, networks, ruleset)
     images = _create_images_env(
         settings, resources, records, events, clock, store, await host.info()
     )
@@ -227,7 +235,10 @@ async def _create_engine(
         else None,
     )
     server = LazyBuildServer(build_env)
-    return Engine(containers_env, overlay, build_env, server, system, records, resources, plugins)
+    keeper = HostKeeper(overlay, ruleset, clock)
+    return Engine(
+        containers_env, overlay, keeper, build_env, server, system, records, resources, plugins
+    )
 
 
 def _create_images_env(

@@ -19,7 +19,8 @@ cpus=${VM_CPUS:-2}
 memory=${VM_MEMORY:-3G}
 limit=${VM_LIMIT:-3600}
 guest_packages=(systemd dbus dbus-user-session libpam-systemd apparmor secilc rootlesskit slirp4netns uidmap)
-default_tests=(tests/vm tests/integration/node/test_overlay_encryption.py tests/integration/cluster/test_encrypted_networks.py)
+default_tests=(tests/vm tests/integration/node/test_overlay_encryption.py
+    tests/integration/node/test_encryption_fails_closed.py tests/integration/cluster/test_encrypted_networks.py)
 
 fail() {
     echo "$*" >&2

@@ -11,16 +11,21 @@ from api.addresses import get_ip_version
 from api.types.overlay import OverlayKey
 from engine.core.overlay.esp import (
     REKEY_PACKETS,
+    Associations,
     AssociationsChange,
     derive_associations,
     diff_associations,
+    namespace_filter_script,
 )
 from engine.core.overlay.overlay import ENCRYPTED, EncryptionUnavailable
 from engine.networks.record import NetworkRecord
 from engine.overlay.encryption_state import EncryptionSpec
 from engine.overlay.env import OverlayEnv
+from engine.ports.network import Repairs
 
 log = structlog.get_logger(__name__)
+
+_STATES, _POLICIES = "the IPsec states", "the IPsec policies"
 
 
 def is_encrypted(network: NetworkRecord) -> bool:
@@ -41,6 +46,7 @@ async def enable_encryption(env: OverlayEnv, network: NetworkRecord) -> None:
         missing_feature = await env.encryption.find_missing_support(get_ip_version(overlay.address))
         if missing_feature:
             raise EncryptionUnavailable(network.name, missing_feature)
+        encryption.on_use()
     previous = encryption.networks.get(network.id)
     encryption.networks[network.id] = overlay
     try:
@@ -49,6 +55,16 @@ async def enable_encryption(env: OverlayEnv, network: NetworkRecord) -> None:
         if previous is None:
             del encryption.networks[network.id]
         raise
+
+
+async def filter_cleartext(env: OverlayEnv, network: NetworkRecord) -> None:
+    """Add the table that keeps an encrypted network closed while the host's tables are missing.
+
+    Call it once the namespace exists, and before a container or a peer is added to it.
+    Errors:  Internal.
+    """
+    if is_encrypted(network):
+        await env.nft.run(network.id, env.namespaces.path(network.id), namespace_filter_script())
 
 
 async def disable_encryption(env: OverlayEnv, network_id: str) -> None:
@@ -102,7 +118,32 @@ async def sync_encryption(env: OverlayEnv) -> None:
             await env.encryption.update_associations(change)
             if change:
                 log.info("network.encryption_changed", peers=len(desired.paths))
+            encryption.inherited = None
+        elif encryption.inherited is None:
+            encryption.inherited = await env.encryption.read_associations()
         encryption.applied = desired
+
+
+async def restore_encryption(env: OverlayEnv) -> Repairs:
+    """Restore the XFRM states and policies that another program has changed. Errors: Internal."""
+    encryption = env.state.encryption
+    await sync_encryption(env)
+    async with encryption.lock:
+        spec = encryption.applied
+        if spec is None or not spec.tunnels:
+            return Repairs()
+        was_unblocked = await env.encryption.block_unknown_peers(spec.ports)
+        if spec.keys is not None:
+            change = await compute_encryption_change(env, spec)
+        else:
+            actual = await env.encryption.read_associations()
+            change = diff_associations(actual, encryption.inherited or Associations())
+            # A kernel in lockdown mode reports zeros in place of each key.
+            if not all(map(any, change.states.values())):
+                return Repairs(failed={_STATES: "the managers have not sent the keys yet"})
+        await env.encryption.update_associations(change)
+    changed = {_STATES: change.states, _POLICIES: change.policies or was_unblocked}
+    return Repairs([name for name, was_restored in changed.items() if was_restored])
 
 
 async def compute_encryption_change(env: OverlayEnv, desired: EncryptionSpec) -> AssociationsChange:

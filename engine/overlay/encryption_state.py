@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from msgspec import Struct
 
 from api.types.overlay import OverlayKey
-from engine.core.overlay.esp import TunnelPath
+from engine.core.overlay.esp import Associations, TunnelPath
 from engine.networks.record import OverlayRecord
 
 
@@ -37,11 +38,17 @@ class EncryptionSpec(Struct, frozen=True):
 
 @dataclass(slots=True)
 class EncryptionState:
-    """Encrypted networks by id, their keys, and the spec last applied to the kernel."""
+    """Encrypted networks by id, their keys, and the spec last applied to the kernel.
+
+    inherited:  the earlier daemon's associations, which stand in until the managers send the keys.
+    on_use:     is called before a network is encrypted, so that the keeper watches IPsec.
+    """
 
     networks: dict[str, OverlayRecord] = field(default_factory=dict)
     keys: tuple[OverlayKey, ...] | None = None
     applied: EncryptionSpec | None = field(
         default_factory=lambda: EncryptionSpec(frozenset(), frozenset(), None)
     )
+    inherited: Associations | None = None
+    on_use: Callable[[], None] = lambda: None
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)

@@ -14,6 +14,7 @@ from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.overlay.encryption import (
     disable_encryption,
     enable_encryption,
+    filter_cleartext,
     remove_stale_encryption,
 )
 from engine.overlay.env import OverlayEnv
@@ -97,6 +98,7 @@ async def adopt_namespace(env: OverlayEnv, network: NetworkRecord) -> bool:
         if not net_state.is_open:
             await enable_encryption(env, network)
             await env.namespaces.open(_build_namespace_spec(network))
+            await filter_cleartext(env, network)
             actual = await env.namespaces.read_tables(network.id)
             await set_tunnel_senders(env, network, set(actual.forwarding.values()))
             net_state.is_open = True
@@ -137,6 +139,7 @@ async def update_namespace(
     await set_tunnel_senders(env, network, net_state.peers.nodes)
     await enable_encryption(env, network)
     await env.namespaces.open(_build_namespace_spec(network))
+    await filter_cleartext(env, network)
     await reconcile_tables(env, network, net_state)
 
 
@@ -145,6 +148,7 @@ async def _open(env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
         await enable_encryption(env, network)
         await set_tunnel_senders(env, network, net_state.peers.nodes)
         await env.namespaces.open(_build_namespace_spec(network))
+        await filter_cleartext(env, network)
         await reconcile_tables(env, network, net_state)
     except BaseException:
         env.nft.close(network.id)

@@ -8,6 +8,7 @@ from typing import NamedTuple
 import structlog
 
 from api.errors import SkepError
+from engine.core.overlay.esp import MARK
 from engine.networks.record import NetworkRecord
 from engine.overlay.encryption import is_encrypted
 from engine.overlay.env import OverlayEnv
@@ -103,9 +104,11 @@ class ProbedNetworks:
 
     async def _open(self, record: NetworkRecord) -> int:
         """Open a network's sockets, and return its tunnels' MTU; 0 after a failure."""
+        # Probes bypass the bridge, whose table marks the frames that must be encrypted.
+        mark = MARK if is_encrypted(record) else 0
         try:
             await self._sockets.open(
-                record.id, self._env.namespaces.path(record.id), _list_vnis(record)
+                record.id, self._env.namespaces.path(record.id), _list_vnis(record), mark
             )
         except SkepError as error:
             if self._errors.get(record.id) != error.message:

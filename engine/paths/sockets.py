@@ -57,13 +57,14 @@ class TunnelSockets:
         """The networks with open sockets."""
         return set(self._networks)
 
-    async def open(self, network_id: str, namespace: str, vnis: Sequence[int]) -> None:
-        """Open the sockets of a network's tunnels. Errors: Internal."""
+    async def open(self, network_id: str, namespace: str, vnis: Sequence[int], mark: int) -> None:
+        """Open the sockets of a network's tunnels; probes get this mark. Errors: Internal."""
         tunnels = await run_in_new_thread(
             lambda: _open_tunnels(network_id, Path(namespace), vnis), _close_tunnels
         )
         self._networks[network_id] = {tunnel.vni: tunnel for tunnel in tunnels}
         for tunnel in tunnels:
+            tunnel.probes.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
             for opened in (tunnel.probes, tunnel.traffic):
                 self._by_descriptor[opened.fileno()] = tunnel
                 self._epoll.register(opened, select.EPOLLIN)

@@ -8,12 +8,23 @@ from __future__ import annotations
 import socket
 from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass
-from typing import Protocol
+from types import MappingProxyType
+from typing import NamedTuple, Protocol
 
 from msgspec import Struct
 
 from engine.core.networks.firewall import MasqueradedClients, NetworkRules, PortMapping
 from engine.core.runtime.id_maps import IdMaps
+
+
+class Repairs(NamedTuple):
+    """The result of a check for other programs' changes. Objects are named as in messages.
+
+    failed:  the objects that are still damaged, each with the reason.
+    """
+
+    restored: Sequence[str] = ()
+    failed: Mapping[str, str] = MappingProxyType({})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -143,6 +154,31 @@ class Links(Protocol):
     async def remove_bridge(self, spec: BridgeSpec) -> None:
         """Remove the bridge that was created for a spec, if it exists. Errors: Internal."""
 
+    async def restore_bridges(self) -> Repairs:
+        """Repair the bridges that `ensure_bridge` created. Errors: Internal."""
+        ...
+
+    async def list_attached_links(self) -> dict[str, str]:
+        """Return the bridge of each of the host's links that is up and has one, by name."""
+        ...
+
+    async def is_attached(self, host_name: str, bridge: str) -> bool:
+        """Return whether a link of the host exists, is up, and is a port of this bridge."""
+        ...
+
+    async def set_up(self, host_name: str) -> bool:
+        """Set a link of the host up; return False if it was. Errors: Internal."""
+        ...
+
+    async def list_host_addresses(self) -> set[str]:
+        """Return the host's IP addresses. Errors: Internal."""
+        ...
+
+    @property
+    def netlink_port(self) -> int:
+        """The sender in the kernel's notifications of this object's changes to the host."""
+        ...
+
     async def set_host_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
         """Replace the bridge's subnet routes with host routes for these IPv4 addresses.
 
@@ -235,6 +271,13 @@ class Firewall(Protocol):
 
         Bridges and veths in `interfaces` are not exempt. Errors: Internal.
         """
+
+    async def restore_accept_rules(self) -> Repairs:
+        """Accept our bridges in the foreign forward chains that would drop them.
+
+        Errors:  Internal.
+        """
+        ...
 
     async def allow_routing(self) -> None:
         """Undo `block_routing`. Idempotent. Errors: Internal."""

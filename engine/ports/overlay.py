@@ -82,6 +82,14 @@ class Encryption(Protocol):
     async def require_encryption(self, vnis: Collection[int], ports: Collection[int]) -> None:
         """Set the tunnels whose unencrypted packets are dropped. Errors: Internal."""
 
+    async def block_unknown_peers(self, ports: Collection[int]) -> bool:
+        """Drop, without nftables, encrypted tunnels' packets to nodes that have no policy.
+
+        `require_encryption` includes this. Returns whether a policy for it was missing.
+        Errors:  Internal.
+        """
+        ...
+
     async def read_encrypted_vnis(self) -> set[int]:
         """Return the VNIs of the tunnels that require encryption. Errors: Internal."""
         ...

@@ -132,6 +132,11 @@ class FakeEncryption:
         self.vnis = set(vnis)
         self.guards.append(self.vnis)
 
+    async def block_unknown_peers(self, ports: Collection[int]) -> bool:
+        """Report that no block policy was missing."""
+        del ports
+        return False
+
     async def read_encrypted_vnis(self) -> set[int]:
         """Return the guarded VNIs."""
         return self.vnis

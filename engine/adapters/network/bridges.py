@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import errno
+import threading
 from collections.abc import Collection
 from ipaddress import ip_interface
 
-from api.errors import InvalidArgument
+from api.errors import InvalidArgument, SkepError
 from engine.adapters.network import netlink
 from engine.adapters.network.bridge_routes import BridgeRoutes
 from engine.adapters.network.host_links import delete_link, link_exists, translate_errors
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkSocket
-from engine.adapters.network.sysctl import write_sysctl
-from engine.ports.network import BridgeSpec
+from engine.adapters.network.sysctl import read_sysctl, write_sysctl
+from engine.ports.network import BridgeSpec, Repairs
 
 
 class NotABridge(InvalidArgument):
@@ -33,17 +34,22 @@ class HostBridges:
         self._host = host
         self._filters_loopback = filters_loopback
         self._routes = BridgeRoutes(host)
+        self._lock = threading.RLock()
+        # The bridges that we created, by name, and the addresses that are routed to each.
+        self._own: dict[str, BridgeSpec] = {}
+        self._routed: dict[str, Collection[str]] = {}
 
     def set_host_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
         """Route only these addresses to the bridge, or its subnets if `addresses` is empty."""
-        with translate_errors(f"set the routes to the bridge {spec.name}"):
+        with self._lock, translate_errors(f"set the routes to the bridge {spec.name}"):
+            self._routed[spec.name] = addresses
             if link_exists(spec.name):
                 self._routes.set_container_routes(spec, addresses)
 
     def ensure(self, spec: BridgeSpec) -> None:
         """Create the bridge, or configure the existing one. Errors: NotABridge."""
-        self._routes.forget(spec)
-        with translate_errors(f"set up the bridge {spec.name}"):
+        with self._lock, translate_errors(f"set up the bridge {spec.name}"):
+            self._routes.forget(spec)
             try:
                 self._host.send(netlink.add_bridge(spec.name, spec.mac, spec.mtu))
             except NetlinkError as error:
@@ -53,21 +59,83 @@ class HostBridges:
                 if existing.kind != "bridge":
                     raise NotABridge(spec.name) from error
                 if existing.mac != spec.mac:
+                    self._own.pop(spec.name, None)
                     self._use_foreign_bridge(existing.index, spec)
                     return
+            self._own[spec.name] = spec
             index = self._host.index_of(spec.name)
             self._host.send(netlink.set_up(index))
-            has_ipv6 = any(ip_interface(address).version == 6 for address in spec.addresses)
-            write_sysctl(f"net/ipv6/conf/{spec.name}/disable_ipv6", "0" if has_ipv6 else "1")
-            write_sysctl(f"net/ipv6/conf/{spec.name}/accept_ra", "0")
+            for name, value in self._list_sysctls(spec).items():
+                write_sysctl(name, value)
+            self._set_addresses(index, spec)
+
+    def restore(self) -> Repairs:
+        """Repair the bridges that we created, with their addresses, routes and sysctls."""
+        with self._lock:
+            damaged = self._find_damaged()
+            failed: dict[str, str] = {}
+            for name in damaged:
+                try:
+                    self._repair(self._own[name])
+                except SkepError as error:
+                    failed[name] = error.message
+            failed = (self._find_damaged() if damaged else {}) | failed
+        return Repairs(
+            [f"bridge {name}" for name in damaged if name not in failed],
+            {f"bridge {name}": reason for name, reason in failed.items()},
+        )
+
+    def _repair(self, spec: BridgeSpec) -> None:
+        self.ensure(spec)
+        if spec.name not in self._own:
+            return  # another program has replaced it with a bridge of its own
+        self.set_host_routes(spec, self._routed.get(spec.name, ()))
+        with translate_errors(f"set the routes to the bridge {spec.name}"):
+            index = self._host.index_of(spec.name)
+            for route in self._list_routes(spec):
+                self._host.send(netlink.add_onlink_route(index, route), ignore={errno.EEXIST})
+
+    def _find_damaged(self) -> dict[str, str]:
+        """Return the first fault of each of our bridges that has one, by name."""
+        with translate_errors("read the host's interfaces"):
+            links = {link.name: link for link in netlink.list_links(self._host)}
+            addresses = set(netlink.list_addresses(self._host))
+            routes = set(netlink.list_routes(self._host))
+        damaged = {}
+        for name, spec in self._own.items():
+            link = links.get(name)
+            if link is None or not link.is_up:
+                damaged[name] = "it is missing or down"
+            elif any((link.index, address) not in addresses for address in spec.addresses):
+                damaged[name] = "an address is missing"
+            elif any((link.index, route) not in routes for route in self._list_routes(spec)):
+                damaged[name] = "a route is missing, or leads to another interface"
+            elif any(
+                read_sysctl(sysctl) not in {value, ""}
+                for sysctl, value in self._list_sysctls(spec).items()
+            ):
+                damaged[name] = "a sysctl has another value"
+        return damaged
+
+    def _list_routes(self, spec: BridgeSpec) -> list[str]:
+        routed = self._routed.get(spec.name, ())
+        subnets = [ip_interface(address).network for address in spec.addresses]
+        routes = [str(subnet) for subnet in subnets if subnet.version == 6 or not routed]
+        has_ipv4 = any(subnet.version == 4 for subnet in subnets)
+        return routes + [f"{address}/32" for address in routed if has_ipv4]
+
+    def _list_sysctls(self, spec: BridgeSpec) -> dict[str, str]:
+        has_ipv6 = any(ip_interface(address).version == 6 for address in spec.addresses)
+        return {
+            f"net/ipv6/conf/{spec.name}/disable_ipv6": "0" if has_ipv6 else "1",
+            f"net/ipv6/conf/{spec.name}/accept_ra": "0",
             # Packets to ports published on 127.0.0.1 leave the host with that source address.
-            localnet = "1" if self._filters_loopback else "0"
-            write_sysctl(f"net/ipv4/conf/{spec.name}/route_localnet", localnet)
+            f"net/ipv4/conf/{spec.name}/route_localnet": "1" if self._filters_loopback else "0",
             # A container may have the same IP as another host interface, so restrict ARP replies
             # and requests on the bridge to the bridge's own addresses.
-            write_sysctl(f"net/ipv4/conf/{spec.name}/arp_ignore", "1")
-            write_sysctl(f"net/ipv4/conf/{spec.name}/arp_announce", "2")
-            self._set_addresses(index, spec)
+            f"net/ipv4/conf/{spec.name}/arp_ignore": "1",
+            f"net/ipv4/conf/{spec.name}/arp_announce": "2",
+        }
 
     def _find_link(self, spec: BridgeSpec) -> netlink.LinkInfo:
         all_links = {link.name: link for link in netlink.list_links(self._host)}
@@ -89,8 +157,10 @@ class HostBridges:
 
     def remove(self, spec: BridgeSpec) -> None:
         """Remove the bridge, unless it is missing or belongs to another program."""
-        self._routes.forget(spec)
-        with translate_errors(f"remove the bridge {spec.name}"):
+        with self._lock, translate_errors(f"remove the bridge {spec.name}"):
+            self._routes.forget(spec)
+            self._own.pop(spec.name, None)
+            self._routed.pop(spec.name, None)
             existing = self._find_link(spec)
         if (existing.kind, existing.mac) == ("bridge", spec.mac):
             delete_link(self._host, spec.name)

@@ -21,7 +21,7 @@ from api.errors import Internal
 from engine.adapters.network.dns_forwarder import DnsForwarder
 from engine.adapters.network.dns_probe import probe_resolver
 from engine.adapters.network.netns import enter_network
-from engine.adapters.network.nftables import run_in_current_namespace
+from engine.adapters.network.nft_context import run_in_current_namespace
 from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.dns import ADDRESS, Forward, error_response
 from engine.core.networks.dns_message import REFUSED

@@ -42,6 +42,41 @@ def link_exists(name: str) -> bool:
     return True
 
 
+def list_attached_links(connection: NetlinkSocket) -> dict[str, str]:
+    """Return the bridge of each link that is up and has one, by name. Errors: NetworkFailed."""
+    with translate_errors("read the host's interfaces"):
+        links = netlink.list_links(connection)
+    names = {link.index: link.name for link in links}
+    return {link.name: names[link.master] for link in links if link.is_up and link.master in names}
+
+
+def is_attached(connection: NetlinkSocket, name: str, bridge: str) -> bool:
+    """Return whether a link exists, is up, and is a port of this bridge. Errors: NetworkFailed."""
+    with translate_errors(f"read the interface {name}"):
+        try:
+            link = netlink.parse_link(connection.get_link(name))
+            return link.is_up and link.master == connection.index_of(bridge)
+        except NetlinkError as error:
+            if error.errno not in _NOT_FOUND_ERRNOS:
+                raise
+            return False
+
+
+def set_up(connection: NetlinkSocket, name: str) -> bool:
+    """Set an interface up; return False if it was. Errors: NetworkFailed."""
+    with translate_errors(f"set the interface {name} up"):
+        link = netlink.parse_link(connection.get_link(name))
+        if not link.is_up:
+            connection.send(netlink.set_up(link.index))
+    return not link.is_up
+
+
+def list_addresses(connection: NetlinkSocket) -> set[str]:
+    """Return the IP addresses of all interfaces. Errors: NetworkFailed."""
+    with translate_errors("read the host's addresses"):
+        return {address.partition("/")[0] for _, address in netlink.list_addresses(connection)}
+
+
 def delete_link(connection: NetlinkSocket, name: str) -> None:
     """Delete an interface, if it exists. Errors: NetworkFailed."""
     with translate_errors(f"delete the interface {name}"):

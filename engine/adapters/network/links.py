@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from api.subnet_choice import is_default_route
-from engine.adapters.network import loopback, namespaces, netlink
+from engine.adapters.network import host_links, loopback, namespaces, netlink
 from engine.adapters.network.bridges import HostBridges
 from engine.adapters.network.host_links import delete_link, link_exists, translate_errors
 from engine.adapters.network.link_parents import create_subinterface, ensure_parent
@@ -23,7 +23,7 @@ from engine.adapters.network.sandbox_routes import route_by_source, set_default_
 from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.network.user_namespace import create_namespaces
 from engine.adapters.own_thread import run_in_new_thread
-from engine.ports.network import BridgeSpec, DefaultRoute, LinkSpec, UserNamespace
+from engine.ports.network import BridgeSpec, DefaultRoute, LinkSpec, Repairs, UserNamespace
 from process.lazy_imports import lazy_imports
 from process.tasks import finish_in_thread
 
@@ -54,6 +54,8 @@ class KernelLinks:
         self._host = NetlinkSocket()
         self._bridges = HostBridges(self._host, filters_loopback=filters_loopback)
         self._routes_lock = asyncio.Lock()
+        # By namespace. The kernel deletes these routes with their link.
+        self._source_routes: dict[str, Mapping[str, DefaultRoute]] = {}
         self._thread_limit = asyncio.Semaphore(_MAX_THREADS)
 
     def namespace_path(self, key: str) -> str:
@@ -72,6 +74,7 @@ class KernelLinks:
 
     async def close_namespace(self, key: str, host_names: Sequence[str]) -> None:
         """Delete a namespace, if it exists, and wait until its links have been removed."""
+        self._source_routes.pop(key, None)
         await finish_in_thread(self._unmount, key)
         # The kernel deletes a namespace's links asynchronously, in cheap batches;
         # deleting each explicitly would block all netlink users for 20 ms.
@@ -86,6 +89,9 @@ class KernelLinks:
     async def attach(self, key: str, link: LinkSpec) -> None:
         """Add a link to an existing namespace. Errors: Internal."""
         await self._run(lambda: self._attach(self._directory / key, link))
+        routes = self._source_routes.get(key, {})
+        if any(route.link == link.name for route in routes.values()):
+            await self.route_by_source(key, routes)
 
     async def remove_link(self, key: str, link: LinkSpec) -> None:
         """Remove one link from an open namespace, if it exists. Errors: Internal."""
@@ -103,6 +109,7 @@ class KernelLinks:
     async def route_by_source(self, key: str, routes: Mapping[str, DefaultRoute]) -> None:
         """Add a policy route for each source address in `routes`. Errors: Internal."""
         await self._run(lambda: route_by_source(self._directory / key, routes))
+        self._source_routes[key] = routes
 
     async def ensure_parent(self, name: str) -> bool:
         """Create a parent interface; return False if it exists.
@@ -122,6 +129,31 @@ class KernelLinks:
     async def remove_bridge(self, spec: BridgeSpec) -> None:
         """Remove the bridge that was created for a spec, if it exists. Errors: Internal."""
         await self._run(lambda: self._bridges.remove(spec))
+
+    async def restore_bridges(self) -> Repairs:
+        """Repair the bridges that `ensure_bridge` created. Errors: Internal."""
+        return await self._run(self._bridges.restore)
+
+    async def list_attached_links(self) -> dict[str, str]:
+        """Return the bridge of each of the host's links that is up and has one, by name."""
+        return await self._run(lambda: host_links.list_attached_links(self._host))
+
+    async def is_attached(self, host_name: str, bridge: str) -> bool:
+        """Return whether a link of the host exists, is up, and is a port of this bridge."""
+        return await self._run(lambda: host_links.is_attached(self._host, host_name, bridge))
+
+    async def set_up(self, host_name: str) -> bool:
+        """Set a link of the host up; return False if it was. Errors: Internal."""
+        return await self._run(lambda: host_links.set_up(self._host, host_name))
+
+    async def list_host_addresses(self) -> set[str]:
+        """Return the host's IP addresses. Errors: Internal."""
+        return await self._run(lambda: host_links.list_addresses(self._host))
+
+    @property
+    def netlink_port(self) -> int:
+        """The sender in the kernel's notifications of this object's changes to the host."""
+        return self._host.port
 
     async def set_host_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
         """Route only these IPv4 addresses to our bridge, or its subnets if `addresses` is empty.

@@ -78,6 +78,11 @@ class LinkInfo(Struct, frozen=True):
     mac: str = ""
     mtu: int = 0
 
+    @property
+    def is_up(self) -> bool:
+        """Whether the interface is administratively up."""
+        return bool(self.flags & _IFF_UP)
+
 
 def add_bridge(name: str, mac: str, mtu: int) -> NetlinkMessage:
     """Create a bridge and set it up. A fixed MAC keeps it from changing as ports are added."""
@@ -307,19 +312,21 @@ def delete_default_route(family: int) -> NetlinkMessage:
 
 def list_links(connection: NetlinkSocket) -> list[LinkInfo]:
     """Return every interface of the socket's namespace."""
-    interfaces = []
-    for payload in connection.dump(GET_LINK, IFINFOMSG.pack(0, 0, 0, 0, 0)):
-        attributes = dict(parse_attributes(payload[IFINFOMSG.size :]))
-        index = struct.unpack_from("=i", payload, 4)[0]
-        master = struct.unpack("=I", attributes.get(_IFLA_MASTER, b"\0\0\0\0"))[0]
-        name = attributes[_IFLA_IFNAME].rstrip(b"\0").decode()
-        flags = struct.unpack_from("=I", payload, 8)[0]
-        info = dict(parse_attributes(attributes.get(_IFLA_LINKINFO, b"")))
-        kind = info.get(_INFO_KIND, b"").rstrip(b"\0").decode()
-        mac = attributes.get(_IFLA_ADDRESS, b"").hex(":")
-        mtu = struct.unpack("=I", attributes.get(_IFLA_MTU, b"\0\0\0\0"))[0]
-        interfaces.append(LinkInfo(index, name, master, flags, kind, mac, mtu))
-    return interfaces
+    return list(map(parse_link, connection.dump(GET_LINK, IFINFOMSG.pack(0, 0, 0, 0, 0))))
+
+
+def parse_link(payload: bytes) -> LinkInfo:
+    """Parse the kernel's description of an interface."""
+    attributes = dict(parse_attributes(payload[IFINFOMSG.size :]))
+    index = struct.unpack_from("=i", payload, 4)[0]
+    master = struct.unpack("=I", attributes.get(_IFLA_MASTER, b"\0\0\0\0"))[0]
+    name = attributes[_IFLA_IFNAME].rstrip(b"\0").decode(errors="replace")
+    flags = struct.unpack_from("=I", payload, 8)[0]
+    info = dict(parse_attributes(attributes.get(_IFLA_LINKINFO, b"")))
+    kind = info.get(_INFO_KIND, b"").rstrip(b"\0").decode()
+    mac = attributes.get(_IFLA_ADDRESS, b"").hex(":")
+    mtu = struct.unpack("=I", attributes.get(_IFLA_MTU, b"\0\0\0\0"))[0]
+    return LinkInfo(index, name, master, flags, kind, mac, mtu)
 
 
 def list_addresses(connection: NetlinkSocket) -> list[tuple[int, str]]:

@@ -87,8 +87,18 @@ class NetlinkSocket:
                         raise _parse_error(payload, b"")
                     bodies.append(payload)
 
+    @property
+    def port(self) -> int:
+        """The socket's address, which notifications of its changes carry."""
+        return int(self._socket.getsockname()[0])
+
     def index_of(self, name: str) -> int:
         """Return the index of an interface. Errors: NetlinkError, with ENODEV if there is none."""
+        index: int = struct.unpack_from("=i", self.get_link(name), 4)[0]
+        return index
+
+    def get_link(self, name: str) -> bytes:
+        """Return the kernel's description of an interface. Errors: as `index_of`."""
         body = IFINFOMSG.pack(0, 0, 0, 0, 0) + pack_attribute(_IFLA_IFNAME, pack_string(name))
         with self._lock:
             self._sequence += 1
@@ -101,8 +111,7 @@ class NetlinkSocket:
                         continue
                     if reply_type == _ERROR:
                         raise _parse_error(payload, _parse_extended_ack(payload, flags))
-                    index: int = struct.unpack_from("=i", payload, 4)[0]
-                    return index
+                    return payload
 
     def close(self) -> None:
         """Close the socket."""

@@ -21,10 +21,12 @@ _DELETE_POLICY, _GET_POLICY, _UPDATE_POLICY, _UPDATE_STATE = 0x14, 0x15, 0x19, 0
 
 _REQUEST, _ACK, _EXCLUSIVE, _CREATE = 0x1, 0x4, 0x200, 0x400
 _XFRMA_TMPL, _XFRMA_REPLAY_VAL, _XFRMA_ALG_AEAD, _XFRMA_MARK = 5, 10, 18, 21
-_TRANSPORT, _OUT, _ALLOW = 0, 1, 0
+_TRANSPORT, _OUT, _ALLOW, _BLOCK = 0, 1, 0, 1
+_BLOCK_PRIORITY = 1  # just after the policies for peers, which have 0
 _ANY_ALGORITHM = 0xFFFFFFFF
 _CIPHER = b"rfc4106(gcm(aes))"
 _ICV_BITS = 128
+_MARK_AND_MASK = struct.pack("=II", MARK, MARK)
 
 _ADDRESS_BYTES = 16
 # xfrm_selector after its addresses: ports and masks, family, prefix lengths, proto, ifindex, uid.
@@ -94,6 +96,34 @@ def delete_policy(path: TunnelPath) -> NetlinkMessage:
     return NetlinkMessage(_DELETE_POLICY, _REQUEST | _ACK, body)
 
 
+def set_block_policy(family: int, port: int) -> NetlinkMessage:
+    """Create or replace the policy that drops the marked UDP packets which match no other."""
+    body = (
+        _pack_port_selector(family, port)
+        + _LIFETIME
+        + _CURRENT_LIFETIME
+        + _POLICY_TAIL.pack(_BLOCK_PRIORITY, 0, _OUT, _BLOCK, 0, 0)
+        + _pack_mark()
+    )
+    return NetlinkMessage(_UPDATE_POLICY, _REQUEST | _ACK, body)
+
+
+def delete_block_policy(family: int, port: int) -> NetlinkMessage:
+    """Delete the policy that `set_block_policy` created."""
+    body = _pack_port_selector(family, port) + struct.pack("=IBxxx", 0, _OUT) + _pack_mark()
+    return NetlinkMessage(_DELETE_POLICY, _REQUEST | _ACK, body)
+
+
+def list_block_policies(connection: NetlinkSocket) -> Iterator[tuple[int, int]]:
+    """Yield the address family and the UDP port of each of our block policies."""
+    for payload in connection.dump(_GET_POLICY, b""):
+        priority, _, direction, action, *_ = _POLICY_TAIL.unpack_from(payload, _POLICY_TAIL_OFFSET)
+        mark = dict(parse_attributes(payload[_POLICY_BYTES:])).get(_XFRMA_MARK)
+        if (priority, direction, action, mark) == (_BLOCK_PRIORITY, _OUT, _BLOCK, _MARK_AND_MASK):
+            family: int = struct.unpack_from("=H", payload, _SELECTOR_FAMILY_OFFSET)[0]
+            yield family, struct.unpack_from(">H", payload, 2 * _ADDRESS_BYTES)[0]
+
+
 def list_states(connection: NetlinkSocket) -> Iterator[tuple[StateKey, bytes]]:
     """Yield our XFRM states with their secrets. The secret is b"" for an acquire state."""
     for payload in connection.dump(_GET_STATE, b""):
@@ -158,6 +188,14 @@ def _pack_wildcard_selector(family: int) -> bytes:
     )
 
 
+def _pack_port_selector(family: int, port: int) -> bytes:
+    return (
+        bytes(2 * _ADDRESS_BYTES)
+        + _SELECTOR.pack(port, 0xFFFF, 0, 0)
+        + _SELECTOR_TAIL.pack(family, 0, 0, socket.IPPROTO_UDP, 0, 0)
+    )
+
+
 def _pack_selector(path: TunnelPath) -> bytes:
     source, target, port = path
     prefix_length = ip_address(target).max_prefixlen
@@ -186,7 +224,7 @@ def _pack_xfrm_id(target: str, spi: int) -> bytes:
 
 
 def _pack_mark() -> bytes:
-    return pack_attribute(_XFRMA_MARK, struct.pack("=II", MARK, MARK))
+    return pack_attribute(_XFRMA_MARK, _MARK_AND_MASK)
 
 
 def _get_family(address: str) -> int:

@@ -7,8 +7,10 @@ from contextlib import suppress
 
 import structlog
 
-from engine.adapters.network.nftables import FirewallFailed, ForeignTable, Nftables
+from engine.adapters.network.nft_context import FirewallFailed
+from engine.adapters.network.nftables import ForeignTable, Nftables
 from engine.core.networks.firewall import MasqueradedClients, NetworkRules, PortMapping
+from engine.ports.network import Repairs
 
 log = structlog.get_logger(__name__)
 
@@ -73,6 +75,10 @@ class NoFirewall:
 
     async def allow_routing(self) -> None:
         """Do nothing."""
+
+    async def restore_accept_rules(self) -> Repairs:
+        """Do nothing."""
+        return Repairs()
 
     def close(self) -> None:
         """Do nothing."""

@@ -1,95 +1,100 @@
-"""Watch for changes that other programs make to the nftables ruleset.
+"""Collect the changes that other programs make to the nftables ruleset.
 
 Source:  linux/netfilter/nfnetlink.h, nf_tables.h: every message begins with its table's name.
 """
 
 from __future__ import annotations
 
-import os
-import select
-import socket
-import struct
+import asyncio
+import secrets
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container
+from typing import NamedTuple
 
-_NETLINK_NETFILTER = 12
-_NFNLGRP_NFTABLES = 7
-_SUBSYSTEM_NFTABLES = 10
+from engine.adapters.network.netlink_attributes import parse_attributes
+from engine.adapters.network.netlink_watch import OVERFLOW, NetlinkWatch, Notification
+from engine.core.networks.nft_batch import INET, delete_table_script
+from engine.core.networks.table_journal import TableName
+
+_NETLINK_NETFILTER, _NFNLGRP_NFTABLES = 12, 7
+_NEW_GENERATION = 15  # ends each transaction, and names no table
 _DELETED_TABLE, _NEW_CHAIN, _DELETED_CHAIN, _NEW_RULE, _DELETED_RULE = 2, 3, 5, 6, 8
-_RULE_EVENTS = frozenset({_NEW_CHAIN, _DELETED_CHAIN, _NEW_RULE, _DELETED_RULE})
-_HEADER = struct.Struct("=IHHII")
-_ATTRIBUTE = struct.Struct("=HH")
-_FIRST_ATTRIBUTE_OFFSET = _HEADER.size + 4  # after struct nlmsghdr and struct nfgenmsg
-_BUFFER_BYTES = 1 << 18
-# Programs often change many rules one at a time, so events are debounced.
-_DEBOUNCE_MS = 300
-_MAX_DEBOUNCE_POLLS = 20
+_RULE_EVENTS = frozenset({_DELETED_TABLE, _NEW_CHAIN, _DELETED_CHAIN, _NEW_RULE, _DELETED_RULE})
+_FAMILIES = {1: INET, 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
+_NFGENMSG_BYTES = 4
+
+
+class RulesetListener(NamedTuple):
+    """The functions to call, on the event loop, after changes by other programs."""
+
+    on_own_table: Callable[[], None]
+    on_foreign_rules: Callable[[], None]
 
 
 class RulesetWatch:
-    """Calls `on_change`, in its own thread, after other programs have changed chains or rules.
+    """Notes which of `own_tables` other programs have changed. Thread-safe."""
 
-    It watches the network namespace of the creating thread.
-    """
+    def __init__(self, own_tables: Container[TableName], listener: RulesetListener) -> None:
+        """Subscribe; call this on the event loop. Errors: OSError."""
+        self._own_tables = own_tables
+        self._listener = listener
+        self._loop = asyncio.get_running_loop()
+        self._watch = NetlinkWatch(_NETLINK_NETFILTER, [_NFNLGRP_NFTABLES])
+        self._lock = threading.Lock()
+        self._changed: set[TableName] = set()
+        self._has_overflowed = False
 
-    def __init__(self, own_table: str, on_change: Callable[[], None]) -> None:
-        self._own_table = own_table
-        self._on_change = on_change
-        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER)
-        self._socket.bind((0, 1 << (_NFNLGRP_NFTABLES - 1)))
-        self._stop_read, self._stop_write = os.pipe2(os.O_CLOEXEC)
-        self._thread = threading.Thread(target=self._watch, name="ruleset", daemon=True)
-        self._thread.start()
+    def ignore_writer(self, run: Callable[[str], object]) -> None:
+        """Ignore the transactions of `run`. Call this before `start`. Errors: OSError.
+
+        libnftables does not reveal its socket, so a transaction without effect identifies it.
+        """
+        marker = TableName(INET, f"skep-marker-{secrets.token_hex(4)}")
+        run(delete_table_script(marker.name))
+        while notifications := self._watch.read():
+            for notification in notifications:
+                if _parse_table(notification) == marker:
+                    self._watch.ignore(notification.sender)
+                    return
+        raise OSError("the kernel sent no notification")
+
+    def start(self) -> None:
+        """Start calling the listener; call this on the event loop."""
+        self._watch.start(self._read)
+
+    def take_changes(self) -> tuple[set[TableName], bool]:
+        """Return the tables that changed since the last call, and whether events were lost."""
+        self._read()
+        with self._lock:
+            changes = self._changed, self._has_overflowed
+            self._changed, self._has_overflowed = set(), False
+        return changes
 
     def close(self) -> None:
-        """Stop the thread."""
-        os.close(self._stop_write)
-        self._thread.join()
-        self._socket.close()
-        os.close(self._stop_read)
+        """End the subscription; call this on the event loop."""
+        self._watch.close()
 
-    def _watch(self) -> None:
-        poller = select.poll()
-        poller.register(self._socket, select.POLLIN)
-        poller.register(self._stop_read, select.POLLIN)
-        debounce_polls = 0
-        while True:
-            ready = dict(poller.poll(_DEBOUNCE_MS if debounce_polls else None))
-            if self._stop_read in ready:
-                return
-            if ready and (self._has_relevant_event() or debounce_polls):
-                debounce_polls += 1
-            if debounce_polls > _MAX_DEBOUNCE_POLLS or (debounce_polls and not ready):
-                debounce_polls = 0
-                self._on_change()
-
-    def _has_relevant_event(self) -> bool:
-        try:
-            packet = self._socket.recv(_BUFFER_BYTES)
-        except OSError:
-            return True  # ENOBUFS: the kernel has dropped messages
-        return any(self._is_relevant(kind, table) for kind, table in parse_messages(packet))
-
-    def _is_relevant(self, kind: int, table: str) -> bool:
-        return kind == _DELETED_TABLE if table == self._own_table else kind in _RULE_EVENTS
+    def _read(self) -> None:
+        callbacks: set[Callable[[], None]] = set()
+        with self._lock:
+            for notification in self._watch.read():
+                if notification is OVERFLOW:
+                    self._has_overflowed = True
+                    callbacks.update(self._listener)
+                elif (table := _parse_table(notification)) is None:
+                    continue
+                elif table in self._own_tables:
+                    self._changed.add(table)
+                    callbacks.add(self._listener.on_own_table)
+                elif notification.kind & 0xFF in _RULE_EVENTS:
+                    callbacks.add(self._listener.on_foreign_rules)
+        for callback in callbacks:
+            self._loop.call_soon_threadsafe(callback)
 
 
-def parse_messages(packet: bytes) -> Iterator[tuple[int, str]]:
-    """Yield the message type and table name of each nftables event."""
-    offset = 0
-    while offset + _HEADER.size <= len(packet):
-        length, kind, *_ = _HEADER.unpack_from(packet, offset)
-        if length < _HEADER.size:
-            return
-        if kind >> 8 == _SUBSYSTEM_NFTABLES:
-            yield kind & 0xFF, _parse_table_name(packet[offset : offset + length])
-        offset += length + 3 & ~3  # NLMSG_ALIGN
-
-
-def _parse_table_name(message: bytes) -> str:
-    """Return the first attribute: the table's name, except in the last message of a batch."""
-    if len(message) < _FIRST_ATTRIBUTE_OFFSET + _ATTRIBUTE.size:
-        return ""
-    length, _ = _ATTRIBUTE.unpack_from(message, _FIRST_ATTRIBUTE_OFFSET)
-    content = message[_FIRST_ATTRIBUTE_OFFSET + _ATTRIBUTE.size : _FIRST_ATTRIBUTE_OFFSET + length]
-    return content.rstrip(b"\0").decode(errors="replace")
+def _parse_table(notification: Notification) -> TableName | None:
+    kind, _, payload = notification
+    if kind & 0xFF == _NEW_GENERATION or not payload:
+        return None
+    _, name = next(parse_attributes(payload[_NFGENMSG_BYTES:]), (0, b""))
+    return TableName(_FAMILIES.get(payload[0], ""), name.rstrip(b"\0").decode(errors="replace"))

@@ -5,23 +5,26 @@ from __future__ import annotations
 import errno
 import json
 import secrets
+import socket
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 
 from engine.adapters.network import netlink_xfrm
 from engine.adapters.network.host_links import translate_errors
+from engine.adapters.network.host_ruleset import HostRuleset
 from engine.adapters.network.netlink_overlay import NOT_FOUND_ERRNOS
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netlink_xfrm import NETLINK_XFRM
-from engine.adapters.network.nftables import (
-    ENOENT_TEXT,
-    FirewallFailed,
-    NftContext,
-    run_in_current_namespace,
-)
+from engine.adapters.network.nft_context import ENOENT_TEXT, FirewallFailed, NftContext
 from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.nft_batch import delete_table_script
-from engine.core.overlay.esp import Associations, AssociationsChange, encryption_filter_script
+from engine.core.overlay.esp import (
+    Associations,
+    AssociationsChange,
+    decrypted_tag_script,
+    encryption_filter_script,
+)
 
 _BATCH_SIZE = 128
 _UNSUPPORTED_ERRNOS = frozenset(
@@ -30,14 +33,16 @@ _UNSUPPORTED_ERRNOS = frozenset(
 # Documentation addresses (RFC 5737, RFC 3849), which no host has.
 _PROBE_ADDRESSES = {4: ("192.0.2.1", "192.0.2.2"), 6: ("2001:db8::1", "2001:db8::2")}
 _PROBE_KEY_BYTES = 36  # an AES-256 key and a 4-byte salt
+_IPV6_SYSCTLS = Path("/proc/sys/net/ipv6")
 _FIRST_SPI = 256  # lower SPIs are reserved (RFC 4303)
 
 
 class KernelEsp:
     """Implements `Encryption`, in the daemon's network namespace."""
 
-    def __init__(self, table: str) -> None:
+    def __init__(self, table: str, ruleset: HostRuleset | None = None) -> None:
         self._table = table
+        self._ruleset = ruleset or HostRuleset()
 
     async def find_missing_support(self, version: int) -> str:
         """Describe the kernel feature that is missing for IPsec on this IP version; "" if none.
@@ -48,12 +53,18 @@ class KernelEsp:
 
     async def require_encryption(self, vnis: Collection[int], ports: Collection[int]) -> None:
         """Set the tunnels whose unencrypted packets are dropped. Errors: Internal."""
-        script = (
-            encryption_filter_script(self._table, vnis, ports)
+        tag_table = f"{self._table}-tag"
+        scripts = (
+            [encryption_filter_script(self._table, vnis, ports), decrypted_tag_script(tag_table)]
             if vnis
-            else delete_table_script(self._table)
+            else [delete_table_script(self._table), delete_table_script(tag_table)]
         )
-        await run_in_new_thread(lambda: run_in_current_namespace(script))
+        await self._ruleset.run("\n".join(scripts))
+        await self.block_unknown_peers(ports)
+
+    async def block_unknown_peers(self, ports: Collection[int]) -> bool:
+        """Set the block policies of these UDP ports; return whether one was missing."""
+        return await run_in_new_thread(lambda: _sync_block_policies(ports))
 
     async def read_encrypted_vnis(self) -> set[int]:
         """Return the VNIs of the tunnels that require encryption. Errors: Internal."""
@@ -90,6 +101,18 @@ def _probe_support(version: int) -> str:
     finally:
         connection.close()
     return ""
+
+
+def _sync_block_policies(ports: Collection[int]) -> bool:
+    with _open_xfrm_socket("update the IPsec policies") as connection:
+        if connection is None:
+            return False
+        families = {socket.AF_INET, *([socket.AF_INET6] if _IPV6_SYSCTLS.is_dir() else [])}
+        desired = {(family, port) for family in families for port in ports}
+        present = set(netlink_xfrm.list_block_policies(connection))
+        _send(connection, [netlink_xfrm.set_block_policy(*key) for key in desired - present])
+        _send(connection, [netlink_xfrm.delete_block_policy(*key) for key in present - desired])
+        return bool(desired - present)
 
 
 def _read_encrypted_vnis(table: str) -> set[int]:

@@ -13,8 +13,9 @@ from weakref import WeakValueDictionary
 
 from api.errors import SkepError
 from engine.adapters.network.host_links import translate_errors
+from engine.adapters.network.host_ruleset import HostRuleset
 from engine.adapters.network.netns import enter_network
-from engine.adapters.network.nftables import ENOENT_TEXT, FirewallFailed, NftContext
+from engine.adapters.network.nft_context import ENOENT_TEXT, FirewallFailed, NftContext
 from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.nft_batch import BRIDGE, INET
 from engine.ports.overlay import NftTransaction
@@ -25,9 +26,13 @@ _MAX_CONTEXTS = 32
 
 
 class SandboxNft:
-    """Implements `NftRunner`."""
+    """Implements `NftRunner`.
 
-    def __init__(self) -> None:
+    `rulesets` maps the path of the host's namespace to its writer, which keeps the tables there.
+    """
+
+    def __init__(self, rulesets: Mapping[str, HostRuleset] | None = None) -> None:
+        self._rulesets = rulesets or {}
         self._contexts: OrderedDict[str, NftContext] = OrderedDict()
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         # Keys that were closed while their context was in use.
@@ -35,6 +40,9 @@ class SandboxNft:
 
     async def run(self, key: str, namespace_path: str, script: str) -> None:
         """Run a transaction in the namespace. Errors: Internal."""
+        if (ruleset := self._rulesets.get(namespace_path)) is not None:
+            await ruleset.run(script)
+            return
         async with self._locks.setdefault(key, asyncio.Lock()):
             context = self._take_context(key)
             if context is None:
@@ -48,6 +56,7 @@ class SandboxNft:
 
     async def run_all(self, transactions: Sequence[NftTransaction]) -> dict[str, SkepError]:
         """Run a transaction in each of several sandboxes, in a single thread."""
+        assert not any(transaction.namespace_path in self._rulesets for transaction in transactions)
         async with AsyncExitStack() as locks:
             # Lock in sorted order to avoid deadlock.
             for key in sorted({transaction.key for transaction in transactions}):

@@ -8,8 +8,7 @@ uplinks to the host's own networks. Like the sysctl, the tables persist until re
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-from typing import Any
+from collections.abc import Collection
 
 from engine.core.networks.nft_batch import delete_table_script, replace_table_script
 
@@ -43,29 +42,6 @@ def block_routing_script(table: str, version: int, interfaces: Collection[str]) 
     uplinks = ", ".join(f'"{interface}"' for interface in sorted(interfaces))
     elements = f"add element {family} {name} closed_interfaces {{ {uplinks} }}" if uplinks else ""
     return replace_table_script(name, _TABLE, elements, family=family)
-
-
-def parse_routing_filter_tables(ruleset: Mapping[str, Any], table: str) -> dict[int, list[str]]:
-    """Return the `closed_interfaces` set of each existing table, by IP version.
-
-    `ruleset` is the output of `nft -j list ruleset`.
-    """
-    sets = (item["set"] for item in ruleset.get("nftables", ()) if "set" in item)
-    by_family = {
-        nft_set["family"]: nft_set.get("elem", [])
-        for nft_set in sets
-        if _is_closed_interfaces_set(nft_set, table)
-    }
-    return {
-        version: by_family[family] for version, family in FAMILIES.items() if family in by_family
-    }
-
-
-def _is_closed_interfaces_set(nft_set: Mapping[str, Any], table: str) -> bool:
-    return (nft_set["table"], nft_set["name"]) == (
-        routing_filter_table_name(table),
-        "closed_interfaces",
-    )
 
 
 def allow_routing_script(table: str) -> str:

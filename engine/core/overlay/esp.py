@@ -9,6 +9,10 @@ XFRM state with the expected SPI is known to have the right key.
     policies  (from, to, UDP port) -> SPI    selects the state for marked packets
 
 Marked packets without a policy are dropped, and so are packets that arrive unencrypted.
+
+A flush of the host's ruleset must not open a network, so the network's own namespace has a table
+too. It marks the frames that enter a tunnel, and drops those that leave one unless the host has
+tagged them as decrypted. Without the host's tables, the node thus sends ESP and accepts nothing.
 """
 
 from __future__ import annotations
@@ -22,17 +26,23 @@ from typing import TypeAlias
 
 from api.addresses import get_ip_version
 from api.types.overlay import OverlayKey
-from engine.core.networks.nft_batch import replace_table_script
+from engine.core.networks.nft_batch import BRIDGE, replace_table_script
 
 REQUEST_ID = 0x5CE9
 """The XFRM reqid that distinguishes our states and policies from those of other programs."""
 MARK = 0x1000
 """The packet mark bit that our policies match."""
+NAMESPACE_TABLE = "skep-encrypted"
+"""The table in the namespace of an encrypted network."""
 OVERHEAD_BYTES = 34
 """Bytes that ESP adds: header, IV, trailer without padding, and a 16-byte ICV."""
 
 REKEY_PACKETS = 1 << 31
 """Rotate the key after a state has sent this many packets: half of the sequence number space."""
+
+# The tag of decrypted packets. It is their priority (a tc class), because the kernel clears marks
+# and IPsec information when a packet enters another namespace.
+_DECRYPTED = REQUEST_ID << 16 | 1
 
 _AES_KEY_BYTES, _SALT_BYTES, _SPI_BYTES = 32, 4, 4
 # RFC 4303: 0 to 255 are reserved.
@@ -145,6 +155,44 @@ chain arriving {{
 }}
 """
     return replace_table_script(table, content)
+
+
+def decrypted_tag_script(table: str) -> str:
+    """Return the nft script of the host's table that tags the packets which our states decrypted.
+
+    It is a table of its own because a daemon of 0.3.0 replaces the filter, and would thereby cut
+    off the running containers after a downgrade.
+    """
+    content = f"""
+chain arriving {{
+    type filter hook input priority filter; policy accept;
+    meta l4proto udp ipsec in reqid {REQUEST_ID} meta priority set {_DECRYPTED}
+}}
+"""
+    return replace_table_script(table, content)
+
+
+def namespace_filter_script() -> str:
+    """Return the nft script of the table in an encrypted network's namespace.
+
+    A tunnel answers ARP and NDP requests itself. These answers have the packet type `host`, which
+    no frame from another machine to a container has.
+    """
+    content = f"""
+chain leaving {{
+    type filter hook postrouting priority 0; policy accept;
+    oifname "vx*" meta mark set {MARK}
+}}
+chain arriving {{
+    type filter hook prerouting priority -10; policy accept;
+    meta priority {_DECRYPTED} accept
+    iifname != "vx*" accept
+    meta pkttype host ether type arp accept
+    meta pkttype host icmpv6 type nd-neighbor-advert accept
+    counter drop
+}}
+"""
+    return replace_table_script(NAMESPACE_TABLE, content, family=BRIDGE)
 
 
 def _derive_spi_and_key(key: OverlayKey, source: str, destination: str) -> tuple[int, bytes]:

@@ -89,7 +89,7 @@ def _count_calls(count_step: Callable[..., None]) -> None:
     from engine.adapters.database import DatabaseRecords  # noqa: PLC0415
     from engine.adapters.network import netns  # noqa: PLC0415
     from engine.adapters.network.netlink_socket import NetlinkSocket  # noqa: PLC0415
-    from engine.adapters.network.nftables import NftContext  # noqa: PLC0415
+    from engine.adapters.network.nft_context import NftContext  # noqa: PLC0415
 
     for owner, name in (
         (NetlinkSocket, "send"), (NftContext, "run"), (DatabaseRecords, "_commit"),

@@ -13,6 +13,7 @@ from pathlib import Path
 from api.types.networks import EndpointSettings, PortBinding
 from engine.adapters.network.dns_server import DnsServers
 from engine.adapters.network.host_ports import BoundPorts
+from engine.adapters.network.host_ruleset import HostRuleset
 from engine.adapters.network.links import KernelLinks
 from engine.adapters.network.nftables import Nftables
 from engine.adapters.overlay.esp import KernelEsp
@@ -21,11 +22,12 @@ from engine.adapters.overlay.overlays import KernelOverlayNamespaces
 from engine.adapters.overlay.sandbox_nft import SandboxNft
 from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.events.bus import EventBus
+from engine.keeper.wiring import HostKeeper
 from engine.networks.bridge import build_bridge_spec
 from engine.networks.built_in import add_builtin_drivers
 from engine.networks.env import NetworksEnv
 from engine.networks.restore import restore
-from engine.networks.sandbox import SandboxRequest
+from engine.networks.sandbox import HOST_NETNS, SandboxRequest
 from engine.networks.shut_down import shut_down
 from engine.networks.store import NetworkStore
 from engine.overlay.driver import OverlayDriver
@@ -80,6 +82,16 @@ class NetworkHarness:
         self.overlay = new_env(self.settings, self.records, self.root)
         await restore(self.env, running)
 
+    async def start_keeper(self) -> HostKeeper:
+        """Start to undo other programs' changes, as a daemon does. The caller closes the keeper."""
+        assert isinstance(self.env.firewall, Nftables)
+        keeper = HostKeeper(self.overlay, self.env.firewall._ruleset, SystemClock())
+        await keeper.watch()
+        if self.overlay.state.encryption.networks:
+            self.overlay.state.encryption.on_use()
+        keeper.run()
+        return keeper
+
     def _drop_sockets(self) -> None:
         assert isinstance(self.env.reservations, BoundPorts)
         self.env.reservations.close()
@@ -131,11 +143,12 @@ async def create_harness(**changes: object) -> NetworkHarness:
 
 def new_env(settings: Settings, records: FakeRecords, root: Path) -> OverlayEnv:
     """Return an environment on the real kernel."""
+    ruleset = HostRuleset()
     networks = NetworksEnv(
         LiveSettings(settings),
         NetworkStore(records),
         KernelLinks(root / "netns"),
-        Nftables(settings.firewall_table),
+        Nftables(settings.firewall_table, ruleset=ruleset),
         BoundPorts(),
         EventBus(SystemClock()),
         DnsServers(),
@@ -149,9 +162,9 @@ def new_env(settings: Settings, records: FakeRecords, root: Path) -> OverlayEnv:
         networks.reservations,
         networks.name_servers,
         KernelOverlayNamespaces(root / "overlay"),
-        SandboxNft(),
+        SandboxNft({HOST_NETNS: ruleset}),
         KernelFlows(),
-        KernelEsp(f"{settings.firewall_table}-esp"),
+        KernelEsp(f"{settings.firewall_table}-esp", ruleset),
         OverlayState(),
         HealthServers(),
     )

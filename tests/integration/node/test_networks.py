@@ -188,8 +188,12 @@ async def test_icc_table_is_restored_and_removed_with_the_last_container(
     def exists() -> bool:
         return run("nft", "list", *table).returncode == 0
 
-    run("nft", "delete", *table).check_returncode()
-    await asyncio.to_thread(wait_until, exists, "the table to be back")
+    keeper = await harness.start_keeper()
+    try:
+        run("nft", "delete", *table).check_returncode()
+        await asyncio.to_thread(wait_until, exists, "the table to be back")
+    finally:
+        await keeper.close()
     await close_sandbox(harness.env, "a1")
 
     assert not exists()

@@ -198,9 +198,10 @@ def test_cleartext_vxlan_packet_is_dropped(pair: list[OverlayNode]) -> None:
         node1.inside("a", lambda: send_unfragmented(("10.0.7.3", 7000), b"true"))
 
         assert receive(5) == b"true"
-    # Control: without the receiver's rules, the forged packet arrives.
+    # Control: without both of the receiver's tables, the forged packet arrives.
     node1.run_on_host("nft", "flush", "table", "inet", "skep-esp")
     node2.run_on_host("nft", "flush", "table", "inet", "skep-esp")
+    node2.run_in_overlay("nft", "flush", "table", "bridge", "skep-encrypted")
     with receive_datagrams(node2, "b") as receive:
         in_namespace(node1.netns_path, forge)
         assert receive(5) == b"forged"
@@ -278,9 +279,9 @@ def test_ipsec_state_is_removed_with_the_last_container(pair: list[OverlayNode])
         node1.run_on_host("ip", "xfrm", "state") == node1.run_on_host("ip", "xfrm", "policy") == ""
     )
     assert "skep-esp" not in node1.run_on_host("nft", "list", "tables")
-    assert (
-        node2.run_on_host("ip", "xfrm", "state") == node2.run_on_host("ip", "xfrm", "policy") == ""
-    )
+    assert node2.run_on_host("ip", "xfrm", "state") == ""
+    policies = node2.run_on_host("ip", "xfrm", "policy")
+    assert policies.count("dir out") == policies.count("action block") == 2
     assert "skep-esp" in node2.run_on_host("nft", "list", "tables")
 
 

@@ -1,0 +1,108 @@
+"""Receive the kernel's netlink notifications.
+
+Source:  netlink(7); Documentation/networking/filter.rst for socket filters.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import errno
+import socket
+import struct
+from collections.abc import Callable, Collection, Iterable, Iterator
+from typing import NamedTuple
+
+_HEADER = struct.Struct("=IHHII")  # struct nlmsghdr
+_KIND_OFFSET, _SENDER_OFFSET = 4, 12
+_SO_ATTACH_FILTER, _SO_RCVBUFFORCE = 26, 33
+_QUEUE_BYTES = 2 << 20
+_PACKET_BYTES = 1 << 16
+_MAX_PACKETS = 256
+_INSTRUCTION = struct.Struct("=HBBI")  # struct sock_filter
+_LOAD_WORD, _LOAD_HALF, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x28, 0x15, 0x06
+
+
+class Notification(NamedTuple):
+    """A notification. `sender` is the port of the socket whose request caused it, if known."""
+
+    kind: int
+    sender: int
+    payload: bytes
+
+
+OVERFLOW = Notification(4, 0, b"")  # NLMSG_OVERRUN
+"""Stands for notifications that the kernel has dropped: anything may have changed."""
+
+
+class NetlinkWatch:
+    """A subscription to multicast groups, in the network namespace of the creating thread."""
+
+    def __init__(self, protocol: int, groups: Iterable[int]) -> None:
+        """Subscribe. Errors: OSError."""
+        self._loop: asyncio.AbstractEventLoop | None = None
+        kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
+        self._socket = socket.socket(socket.AF_NETLINK, kind, protocol)
+        try:
+            self._socket.bind((0, sum(1 << (group - 1) for group in groups)))
+        except OSError:
+            self._socket.close()
+            raise
+        try:
+            self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _QUEUE_BYTES)
+        except PermissionError:  # in a user namespace
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _QUEUE_BYTES)
+
+    def ignore(self, sender: int, kinds: Collection[int] = ()) -> None:
+        """Have the kernel drop the notifications of a sender, and of these kinds. Errors: OSError.
+
+        They then neither wake the daemon nor fill the queue.
+        """
+        # A filter loads numbers in network byte order, while netlink uses the host's.
+        tests = [(_LOAD_WORD, _SENDER_OFFSET, socket.htonl(sender))]
+        tests += [(_LOAD_HALF, _KIND_OFFSET, socket.htons(kind)) for kind in kinds]
+        program = b"".join(
+            _INSTRUCTION.pack(load, 0, 0, offset)
+            + _INSTRUCTION.pack(_JUMP_IF_EQUAL, 0, 1, value)
+            + _INSTRUCTION.pack(_RETURN, 0, 0, 0)
+            for load, offset, value in tests
+        ) + _INSTRUCTION.pack(_RETURN, 0, 0, 0xFFFFFFFF)
+        buffer = ctypes.create_string_buffer(program)
+        header = struct.pack("HP", len(program) // _INSTRUCTION.size, ctypes.addressof(buffer))
+        self._socket.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, header)
+
+    def start(self, on_readable: Callable[[], None]) -> None:
+        """Call `on_readable` on the running event loop whenever notifications wait."""
+        self._loop = asyncio.get_running_loop()
+        self._loop.add_reader(self._socket.fileno(), on_readable)
+
+    def read(self) -> list[Notification]:
+        """Return waiting notifications, without blocking. A flood takes several calls."""
+        notifications: list[Notification] = []
+        for _ in range(_MAX_PACKETS):
+            try:
+                notifications += _split_packet(self._socket.recv(_PACKET_BYTES))
+            except BlockingIOError:
+                break
+            except OSError as error:
+                if error.errno != errno.ENOBUFS:
+                    raise
+                notifications.append(OVERFLOW)
+        return notifications
+
+    def close(self) -> None:
+        """End the subscription. After `start`, call this on the event loop."""
+        if self._loop is not None:
+            self._loop.remove_reader(self._socket.fileno())
+            self._loop = None
+        self._socket.close()
+
+
+def _split_packet(packet: bytes) -> Iterator[Notification]:
+    offset = 0
+    while offset + _HEADER.size <= len(packet):
+        length, kind, _, _, sender = _HEADER.unpack_from(packet, offset)
+        if length < _HEADER.size:
+            return
+        yield Notification(kind, sender, packet[offset + _HEADER.size : offset + length])
+        offset += length + (-length % 4)

@@ -1,0 +1,76 @@
+"""Decide from past repairs how soon to repair again, and which faults to report."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, NamedTuple
+
+from api.types.node_health import NodeProblem
+from process.backoff import Backoff
+
+STREAK_GAP_S: Final = 5.0
+"""Repairs of one object that follow one another within this time form a streak."""
+CONTESTED_STREAK: Final = 10
+"""After so many repairs in a streak, another program is taken to undo each of them."""
+
+# The pause after a streak of this length; the longest first.
+_PAUSES_S: Final = ((4 * CONTESTED_STREAK, 3.0), (CONTESTED_STREAK, 0.5))
+_RETRY: Final = Backoff(initial_s=0.2, max_s=5.0)
+# A single failure is usually a race with the program that is still making its changes.
+_FAILURES_TO_REPORT: Final = 2
+
+
+class _Streak(NamedTuple):
+    length: int
+    last_s: float
+
+
+class RepairHistory:
+    """The recent repairs of one kind of kernel state. Objects are named as in messages."""
+
+    def __init__(self) -> None:
+        self._streaks: dict[str, _Streak] = {}
+        self._failed: Mapping[str, str] = {}
+        self._failure_count = 0
+
+    def record(self, restored: Iterable[str], failed: Mapping[str, str], now_s: float) -> None:
+        """Record a check: the restored objects, and the reason for each that is still damaged."""
+        self._streaks = dict(self._list_streaks(now_s))
+        for name in restored:
+            self._streaks[name] = _Streak(self._streaks.get(name, _Streak(0, 0)).length + 1, now_s)
+        self._failed = failed
+        self._failure_count = self._failure_count + 1 if failed else 0
+
+    def is_contested(self, name: str) -> bool:
+        """Return whether, at the last check, another program kept changing this object."""
+        return name in self._streaks and self._streaks[name].length >= CONTESTED_STREAK
+
+    def pause_s(self, restored: Iterable[str]) -> float:
+        """Return how long to leave the kernel alone after these repairs were recorded."""
+        longest = max((self._streaks[name].length for name in restored), default=0)
+        return next((pause_s for length, pause_s in _PAUSES_S if longest >= length), 0.0)
+
+    @property
+    def retry_delay_s(self) -> float | None:
+        """The time until the next attempt, or None if nothing has failed."""
+        return _RETRY.delay_s(self._failure_count, 0.0) if self._failed else None
+
+    def list_problems(self, now_s: float) -> Iterator[NodeProblem]:
+        """Yield a problem for each object that cannot be restored, or does not stay restored."""
+        if self._failure_count >= _FAILURES_TO_REPORT:
+            for name, reason in sorted(self._failed.items()):
+                yield NodeProblem(
+                    reason="network-state-lost",
+                    message=f"another program has changed {name}, and Skep cannot restore it: "
+                    f"{reason}. Skep keeps trying",
+                )
+        for name, streak in sorted(self._list_streaks(now_s)):
+            if streak.length >= CONTESTED_STREAK:
+                yield NodeProblem(
+                    reason="network-state-contested",
+                    message=f"another program keeps changing {name}, and Skep keeps restoring it: "
+                    "set the host's firewall or network manager to leave it alone",
+                )
+
+    def _list_streaks(self, now_s: float) -> Iterator[tuple[str, _Streak]]:
+        return (item for item in self._streaks.items() if now_s - item[1].last_s < STREAK_GAP_S)

@@ -1,0 +1,103 @@
+"""Tell the keeper about changes to the host's links, addresses, routes, forwarding and IPsec.
+
+Source:  linux/rtnetlink.h, linux/netconf.h, linux/xfrm.h.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import suppress
+
+from engine.adapters.network import netlink
+from engine.adapters.network.netlink_attributes import IFINFOMSG, parse_attributes
+from engine.adapters.network.netlink_watch import OVERFLOW, NetlinkWatch, Notification
+from engine.adapters.network.netlink_xfrm import NETLINK_XFRM
+from engine.keeper.keeper import Keeper, Part
+
+# Links; then addresses, routes and settings (netconf), each for IPv4 and IPv6.
+_ROUTE_GROUPS = 1, 5, 9, 7, 11, 24, 25
+_XFRM_GROUPS = 3, 4  # states and policies
+_NEW_NETCONF = 80
+_NETCONF_INDEX, _ALL_INTERFACES = 1, struct.pack("=i", -1)
+_NETCONF_BYTES, _ROUTE_BYTES = 4, 12  # struct netconfmsg, struct rtmsg
+_RTA_OIF = 4
+_IFF_UP, _NEW_DEVICE = 1, 0xFFFFFFFF
+# The deletion of a state or a policy, the update of a policy, and the two flushes.
+_XFRM_CHANGES = frozenset({0x11, 0x14, 0x19, 0x1C, 0x1D, OVERFLOW.kind})
+
+
+class HostWatch:
+    """Reads notifications on the event loop. `list_own_links` returns the names that matter."""
+
+    def __init__(self, keeper: Keeper, list_own_links: Callable[[], Collection[str]]) -> None:
+        self._keeper = keeper
+        self._list_own_links = list_own_links
+        self._watches: dict[int, NetlinkWatch] = {}
+
+    def watch_links(self, own_port: int) -> None:
+        """Watch links and forwarding, except for the changes of the netlink socket `own_port`."""
+        try:
+            watch = NetlinkWatch(socket.NETLINK_ROUTE, _ROUTE_GROUPS)
+            self._watches[socket.NETLINK_ROUTE] = watch
+            watch.ignore(own_port, (netlink.NEW_ADDRESS, netlink.NEW_ROUTE))
+        except OSError as error:
+            self._keeper.report_unwatched(Part.LINKS, str(error))
+            return
+        watch.start(lambda: self._on_route_changes(watch.read()))
+
+    def watch_ipsec(self) -> None:
+        """Watch IPsec. Idempotent. It loads a kernel module, so call it only when IPsec is used."""
+        if NETLINK_XFRM in self._watches:
+            return
+        try:
+            watch = self._watches[NETLINK_XFRM] = NetlinkWatch(NETLINK_XFRM, _XFRM_GROUPS)
+        except OSError as error:
+            self._keeper.report_unwatched(Part.IPSEC, str(error))
+            return
+        watch.start(lambda: self._on_ipsec_changes(watch.read()))
+
+    def close(self) -> None:
+        """End all subscriptions."""
+        while self._watches:
+            self._watches.popitem()[1].close()
+
+    def _on_route_changes(self, notifications: list[Notification]) -> None:
+        has_overflowed = OVERFLOW in notifications
+        if has_overflowed or any(map(_is_global_setting, notifications)):
+            self._keeper.notify(Part.FORWARDING)
+        names = set(_list_damaged_links(notifications))
+        if has_overflowed or (names and not names.isdisjoint(self._list_own_links())):
+            self._keeper.notify(Part.LINKS)
+            self._keeper.notify(Part.PARENTS)
+
+    def _on_ipsec_changes(self, notifications: list[Notification]) -> None:
+        if any(notification.kind in _XFRM_CHANGES for notification in notifications):
+            self._keeper.notify(Part.IPSEC)
+
+
+def _is_global_setting(notification: Notification) -> bool:
+    attributes = parse_attributes(notification.payload[_NETCONF_BYTES:])
+    return notification.kind == _NEW_NETCONF and (_NETCONF_INDEX, _ALL_INTERFACES) in attributes
+
+
+def _list_damaged_links(notifications: Iterable[Notification]) -> Iterator[str]:
+    """Yield the links that were deleted, detached or set down, or lost an address or a route."""
+    indexes: set[bytes] = set()
+    for kind, _, payload in notifications:
+        # The removal of a port from its bridge is also announced as a deletion.
+        if kind == netlink.DELETE_LINK or (kind == netlink.NEW_LINK and _was_set_down(payload)):
+            yield netlink.parse_link(payload).name
+        elif kind == netlink.DELETE_ADDRESS:
+            indexes.add(payload[4:8])
+        elif kind == netlink.DELETE_ROUTE:
+            indexes.add(dict(parse_attributes(payload[_ROUTE_BYTES:])).get(_RTA_OIF, bytes(4)))
+    for index in indexes:
+        with suppress(OSError):  # the link is gone, which has its own notification
+            yield socket.if_indextoname(struct.unpack("=I", index)[0])
+
+
+def _was_set_down(payload: bytes) -> bool:
+    *_, flags, changed = IFINFOMSG.unpack_from(payload)
+    return bool(changed != _NEW_DEVICE and changed & _IFF_UP and not flags & _IFF_UP)

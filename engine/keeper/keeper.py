@@ -1,0 +1,117 @@
+"""Run a repair whenever the kernel announces a change. Without changes, no timer runs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from enum import StrEnum
+from typing import Final, Never
+
+import structlog
+
+from api.errors import SkepError
+from api.types.node_health import NodeProblem
+from engine.keeper.core.history import RepairHistory
+from engine.ports.network import Repairs
+from process.clock import Clock
+from process.tasks import cancel, wait_first
+
+log = structlog.get_logger(__name__)
+
+Repair = Callable[[], Awaitable[Repairs]]
+
+
+class Part(StrEnum):
+    """The kinds of kernel state. The values describe them in messages."""
+
+    TABLES = "the nftables tables"
+    ACCEPT_RULES = "the accept rules in the host's forward chains"
+    LINKS = "the bridges and their links"
+    PARENTS = "the parents of macvlan and ipvlan networks"
+    FORWARDING = "IP forwarding"
+    IPSEC = "the IPsec states and policies"
+
+
+_FIREWALL_PARTS: Final = frozenset({Part.TABLES, Part.ACCEPT_RULES})
+# One command causes many notifications, so each repair waits for the rest.
+_SETTLE_S: Final = 0.02
+# Firewalls add their rules one at a time, and each check reads the whole ruleset.
+_ACCEPT_RULES_SETTLE_S: Final = 0.3
+# A repair that fails halfway may itself cause notifications.
+_FAILURE_PAUSE_S: Final = 0.2
+
+
+class Keeper:
+    """Repairs each part in a task of its own, so that a slow or contested part delays no other."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._changed = {part: asyncio.Event() for part in Part}
+        self._histories = {part: RepairHistory() for part in Part}
+        self._unwatched: list[NodeProblem] = []
+        self._tasks: list[asyncio.Task[Never]] = []
+
+    def notify(self, part: Part) -> None:
+        """Have a part checked soon. Calls before `start` take effect then."""
+        self._changed[part].set()
+
+    def report_unwatched(self, part: Part, reason: str) -> None:
+        """Record that the kernel sends no notifications for a part."""
+        log.warning("network.not_watched", part=part.value, error=reason)
+        message = f"Skep will not notice if another program changes {part}: {reason}"
+        self._unwatched.append(
+            NodeProblem(reason="network-state-unwatched", message=message, is_error=False)
+        )
+
+    def start(self, repairs: Mapping[Part, Repair]) -> None:
+        """Start to repair."""
+        self._tasks = [asyncio.create_task(self._keep(*item)) for item in repairs.items()]
+
+    async def close(self) -> None:
+        """Stop repairing."""
+        await cancel(*self._tasks)
+
+    def list_problems(self) -> list[NodeProblem]:
+        """Return the present problems, without any I/O."""
+        now_s = self._clock.now_s()
+        histories = self._histories.values()
+        problems = [problem for history in histories for problem in history.list_problems(now_s)]
+        return problems + self._unwatched
+
+    async def _keep(self, part: Part, repair: Repair) -> Never:
+        changed, history = self._changed[part], self._histories[part]
+        last_failed: Mapping[str, str] = {}
+        while True:
+            if (delay_s := history.retry_delay_s) is None:
+                await changed.wait()
+            else:
+                await wait_first(changed.wait(), self._clock.sleep(delay_s))
+            await self._clock.sleep(
+                _ACCEPT_RULES_SETTLE_S if part is Part.ACCEPT_RULES else _SETTLE_S
+            )
+            changed.clear()
+            restored, failed = await _attempt(part, repair)
+            # A fight is logged until it is recognized, and a failure once.
+            to_log = [name for name in restored if not history.is_contested(name)]
+            history.record(restored, failed, self._clock.now_s())
+            if to_log:
+                event = "firewall.restored" if part in _FIREWALL_PARTS else "network.restored"
+                log.warning(event, objects=to_log)
+            if contested := [name for name in to_log if history.is_contested(name)]:
+                log.warning("network.contested", objects=contested)
+            if failed and failed != last_failed:
+                log.error("network.not_restored", errors=dict(failed))
+            last_failed = failed
+            await self._clock.sleep(
+                max(history.pause_s(restored), _FAILURE_PAUSE_S if failed else 0)
+            )
+
+
+async def _attempt(part: Part, repair: Repair) -> Repairs:
+    try:
+        return await repair()
+    except SkepError as error:
+        return Repairs(failed={part.value: error.message})
+    except Exception as error:
+        log.exception("network.repair_crashed", part=part.value)
+        return Repairs(failed={part.value: repr(error)})

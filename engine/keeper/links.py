@@ -1,0 +1,130 @@
+"""Restore the host's bridges, the containers' links to them, and IP forwarding."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from api.errors import SkepError
+from engine.networks.default_gateway import choose_gateways
+from engine.networks.env import NetworksEnv
+from engine.networks.forwarding import enable_ip_forwarding
+from engine.networks.reconfigure import pair_with_networks
+from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
+from engine.ports.network import LinkSpec, Repairs
+
+
+def list_own_links(env: NetworksEnv) -> set[str]:
+    """Return the names of the host's interfaces that the keeper restores."""
+    names = {network.bridge for network in env.store.all()} | _list_own_parents(env)
+    for sandbox in env.store.all_sandboxes():
+        names.update(endpoint.link for endpoint in sandbox.endpoints)
+    return names
+
+
+async def restore_links(env: NetworksEnv) -> Repairs:
+    """Repair the bridges, and then the veth pairs of running containers. Errors: Internal."""
+    bridges = await env.links.restore_bridges()
+    restored, failed = [*bridges.restored], {**bridges.failed}
+    attached = await env.links.list_attached_links()
+    for sandbox in [*env.store.all_sandboxes()]:
+        for network, endpoint in [*_list_bridge_endpoints(env, sandbox)]:
+            if attached.get(endpoint.link) == network.bridge:
+                continue
+            name = f"the link of container {sandbox.container_name} to {network.bridge}"
+            try:
+                if await _restore_veth(env, sandbox.container_id, endpoint.link):
+                    restored.append(name)
+            except SkepError as error:
+                failed[name] = error.message
+    return Repairs(restored, failed)
+
+
+async def restore_parents(env: NetworksEnv, lost: set[tuple[str, str]]) -> Repairs:
+    """Repair the parents that the engine created for macvlan and ipvlan networks.
+
+    The containers' interfaces are deleted with their parent. `lost` holds the container's and the
+    network's id of those that are not back yet, from one call to the next.
+    """
+    restored, failed = [], {}
+    async with env.store.change_lock:
+        for parent in sorted(_list_own_parents(env)):
+            try:
+                if was_created := await env.links.ensure_parent(parent):
+                    lost.update(
+                        (sandbox.container_id, network.id)
+                        for network in env.store.all()
+                        if network.parent == parent
+                        for sandbox in env.store.sandboxes_on(network.id)
+                    )
+                if await env.links.set_up(parent) or was_created:
+                    restored.append(f"interface {parent}")
+            except SkepError as error:
+                failed[f"interface {parent}"] = error.message
+    for container_id, network_id in sorted(lost):
+        try:
+            await _recreate_subinterface(env, container_id, network_id)
+        except SkepError as error:
+            failed[f"an interface of container {container_id[:12]}"] = error.message
+        else:
+            lost.remove((container_id, network_id))
+    return Repairs(restored, failed)
+
+
+async def restore_forwarding(env: NetworksEnv) -> Repairs:
+    """Switch IP forwarding on again, as the daemon's start does. Errors: Internal."""
+    if not env.settings.current.ip_forward:
+        return Repairs()
+    has_ipv6 = any(network.bridge and network.ipv6 for network in env.store.all())
+    versions = (4, 6) if has_ipv6 else (4,)
+    disabled = [version for version in versions if not await env.links.is_forwarding(version)]
+    if disabled:
+        await enable_ip_forwarding(env, ipv6=has_ipv6)
+    return Repairs([f"IPv{version} forwarding" for version in disabled])
+
+
+async def _restore_veth(env: NetworksEnv, container_id: str, link: str) -> bool:
+    """Attach a veth to its bridge, or create it again; return False if there was no need."""
+    # The container may be starting, stopping or changing its networks, so check again.
+    async with env.store.lock(container_id):
+        sandbox = env.store.sandbox(container_id)
+        if sandbox is None:
+            return False
+        for network, endpoint in [*_list_bridge_endpoints(env, sandbox)]:
+            if endpoint.link != link or await env.links.is_attached(link, network.bridge):
+                continue
+            spec = _build_spec(env, sandbox, endpoint)
+            if not await env.links.adopt(spec):
+                await env.links.attach(container_id, spec)
+            return True
+    return False
+
+
+async def _recreate_subinterface(env: NetworksEnv, container_id: str, network_id: str) -> None:
+    async with env.store.lock(container_id):
+        sandbox = env.store.sandbox(container_id)
+        if sandbox is None:
+            return
+        for endpoint in sandbox.endpoints:
+            if endpoint.network_id == network_id:
+                spec = _build_spec(env, sandbox, endpoint)
+                await env.links.remove_link(container_id, spec)  # a failed attempt may leave one
+                await env.links.attach(container_id, spec)
+
+
+def _build_spec(env: NetworksEnv, sandbox: SandboxRecord, endpoint: EndpointRecord) -> LinkSpec:
+    network = env.store.get(endpoint.network_id)
+    gateways = choose_gateways(pair_with_networks(env, sandbox.endpoints))
+    return env.drivers.for_network(network).link_spec(network, endpoint, gateways)
+
+
+def _list_own_parents(env: NetworksEnv) -> set[str]:
+    return {network.parent for network in env.store.all() if network.has_own_parent}
+
+
+def _list_bridge_endpoints(
+    env: NetworksEnv, sandbox: SandboxRecord
+) -> Iterator[tuple[NetworkRecord, EndpointRecord]]:
+    for endpoint in () if sandbox.has_exited else sandbox.endpoints:
+        network = env.store.find(endpoint.network_id)
+        if network is not None and network.bridge and endpoint.link:
+            yield network, endpoint

@@ -1,0 +1,84 @@
+"""Connect the kernel's notifications and the repairs to the keeper."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from api.errors import SkepError
+from engine.adapters.network.host_ruleset import HostRuleset
+from engine.adapters.network.ruleset_watch import RulesetListener
+from engine.core.networks.nft_batch import INET
+from engine.core.networks.routing_filter import FAMILIES, routing_filter_table_name
+from engine.core.networks.table_journal import TableName
+from engine.keeper.flows import delete_untranslated_flows
+from engine.keeper.host_watch import HostWatch
+from engine.keeper.keeper import Keeper, Part
+from engine.keeper.links import list_own_links, restore_forwarding, restore_links, restore_parents
+from engine.overlay.encryption import restore_encryption
+from engine.overlay.env import OverlayEnv
+from engine.ports.network import Repairs
+from process.clock import Clock
+
+
+class HostKeeper(Keeper):
+    """The keeper of a node. Call `watch` before the engine sets up its networks, `run` after."""
+
+    def __init__(self, env: OverlayEnv, ruleset: HostRuleset, clock: Clock) -> None:
+        super().__init__(clock)
+        self._env = env
+        self._ruleset = ruleset
+        self._host_watch = HostWatch(self, partial(list_own_links, env.networks))
+
+    async def watch(self) -> None:
+        """Subscribe to the kernel's notifications. A failure becomes a problem of the node."""
+        settings = self._env.settings.current
+        self._host_watch.watch_links(self._env.links.netlink_port)
+        self._env.state.encryption.on_use = self._host_watch.watch_ipsec
+        listener = RulesetListener(
+            partial(self.notify, Part.TABLES), partial(self.notify, Part.ACCEPT_RULES)
+        )
+        has_rules = bool(settings.firewall_families)
+        inherited = _list_inherited_tables(settings.firewall_table) if has_rules else []
+        try:
+            await self._ruleset.watch(listener, inherited)
+        except SkepError as error:
+            if has_rules:  # otherwise the host may well lack nftables
+                self.report_unwatched(Part.TABLES, error.message)
+
+    def run(self) -> None:
+        """Start to repair, beginning with the changes since `watch`."""
+        env = self._env
+        self.start(
+            {
+                Part.TABLES: self._restore_tables,
+                Part.ACCEPT_RULES: env.firewall.restore_accept_rules,
+                Part.LINKS: partial(restore_links, env.networks),
+                Part.PARENTS: partial(restore_parents, env.networks, set()),
+                Part.FORWARDING: partial(restore_forwarding, env.networks),
+                Part.IPSEC: partial(restore_encryption, env),
+            }
+        )
+
+    async def close(self) -> None:
+        """Stop repairing and watching."""
+        self._host_watch.close()
+        await super().close()
+
+    async def _restore_tables(self) -> Repairs:
+        repairs = await self._ruleset.restore()
+        if repairs.restored:
+            await delete_untranslated_flows(self._env)
+        return repairs
+
+
+def _list_inherited_tables(firewall_table: str) -> list[TableName]:
+    """Return the tables that outlive a daemon, and that the next one does not write at its start.
+
+    The routing mesh and the gateway wait for the managers. A prefix would not do, since it also
+    matches the tables of other daemons on the host.
+    """
+    router = routing_filter_table_name(firewall_table)
+    return [
+        *(TableName(family, router) for family in FAMILIES.values()),
+        *(TableName(INET, f"{firewall_table}-{suffix}") for suffix in ("ingress", "gateway")),
+    ]
