@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from agent.core.host_networks import has_moved
 from agent.core.peers import ManagerPeers
-from agent.core.reconnect import Failure, choose_backoff, get_ping_interval_s
+from agent.core.reconnect import Failure, choose_backoff
 from agent.ports.dispatcher import (
     DispatcherClient,
     DispatcherClientFactory,
@@ -34,6 +34,7 @@ from agent.ports.dispatcher import (
 )
 from agent.ports.random_source import RandomSource
 from agent.swarm.detour import Detour
+from agent.swarm.heartbeats import Heartbeats
 from agent.swarm.reachability import Unreachable, find_reachable
 from agent.swarm.standby import StandbyConnection
 from api.errors import Forbidden, NotFound, Overloaded, SkepError, Unauthenticated, Unavailable
@@ -52,9 +53,6 @@ _LOGGED_FAILURES = 10
 _LOG_INTERVAL_S = 60.0
 # How many times in a row managers may redirect an agent before it backs off.
 _MAX_REDIRECTS = 3
-# The fraction of the interval by which heartbeats may be early, so that nodes do not synchronize.
-_JITTER = 0.2
-_HEARTBEAT_TIMEOUT_S = 120.0
 # While a call is unanswered, the agent asks other managers for the leader at these intervals.
 _LEADER_CHECK_BACKOFF = Backoff(initial_s=2.0, max_s=8.0, jitter=0)
 _LEADER_CHECK_TIMEOUT_S = 10.0
@@ -342,11 +340,20 @@ class ManagerSession:
         self.peers = self.peers.observe(address, succeeded=True)
         log.info("session.registered", manager=address, session_id=first_message.session_id)
         await self._handle_message(first_message)
+        heartbeats = Heartbeats(
+            clock=self._env.clock,
+            random=self._env.random,
+            send=partial(self._env.send_heartbeat, dispatcher, first_message.session_id),
+            before_send=self._env.before_heartbeat,
+            ping=None if self._env.is_own_manager(address) else dispatcher.ping,
+            get_reconnect_window_s=lambda: self._reconnect_window_s,
+            wait_for_other_leader=partial(self._wait_for_other_leader, address),
+        )
         self._dispatcher = dispatcher
         try:
             return await wait_first(
                 self._receive_messages(messages),
-                self._heartbeat_loop(dispatcher, address, first_message, response_s),
+                heartbeats.run(first_message.heartbeat_s, response_s),
                 self._wait_for_new_description(request),
                 self._wait_for_reloaded_description(request),
                 self._env.credentials_changed(credentials),
@@ -391,49 +398,6 @@ class ManagerSession:
         self._heartbeat_s = message.heartbeat_s
         self._successor_address = message.successor_address
         await self._env.on_message(message)
-
-    async def _heartbeat_loop(
-        self, dispatcher: DispatcherClient, address: str, message: SessionMessage, response_s: float
-    ) -> LeaderRedirect:
-        """Send heartbeats; return if one is late because the cluster has another leader.
-
-        Pings fill the time between them: only a side that sends learns that a connection is lost.
-        response_s:  how long the leader took for its last response.
-        """
-        period_s = message.heartbeat_s
-        while True:
-            delay_s = period_s * (1 - _JITTER * self._env.random())
-            self._env.before_heartbeat(delay_s)
-            if redirect := await self._ping_for(delay_s, dispatcher, address, response_s):
-                return redirect
-            sent_s = self._env.clock.now_s()
-            outcome: float | LeaderRedirect = await wait_first(
-                self._env.send_heartbeat(dispatcher, message.session_id, _HEARTBEAT_TIMEOUT_S),
-                self._wait_for_other_leader(address, response_s),
-            )
-            if isinstance(outcome, LeaderRedirect):
-                return outcome
-            period_s, response_s = outcome, self._env.clock.now_s() - sent_s
-
-    async def _ping_for(
-        self, duration_s: float, dispatcher: DispatcherClient, address: str, response_s: float
-    ) -> LeaderRedirect | None:
-        """Ping the leader until the time is over, or the cluster has another leader."""
-        clock = self._env.clock
-        end_s = clock.now_s() + duration_s
-        interval_s = get_ping_interval_s(self._reconnect_window_s)
-        while end_s - clock.now_s() > interval_s and not self._env.is_own_manager(address):
-            await clock.sleep(interval_s)
-            if clock.now_s() < end_s and (
-                redirect := await wait_first(
-                    dispatcher.ping(_HEARTBEAT_TIMEOUT_S),
-                    self._wait_for_other_leader(address, response_s),
-                )
-            ):
-                return redirect
-        if (remaining_s := end_s - clock.now_s()) > 0:
-            await clock.sleep(remaining_s)
-        return None
 
     async def _wait_for_other_leader(self, address: str, expected_s: float) -> LeaderRedirect:
         """Ask the other managers in turn, until one knows of a leader at another address.

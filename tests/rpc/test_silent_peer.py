@@ -165,6 +165,21 @@ async def test_ping_may_wait_behind_data_on_a_slow_link(monkeypatch) -> None:
         assert not harness.ended.is_set()
 
 
+@pytest.mark.parametrize(("round_trip_s", "is_overdue"), [(0.001, True), (0.15, False)])
+async def test_ping_on_a_distant_link_may_be_retransmitted(
+    monkeypatch, round_trip_s: float, is_overdue: bool
+) -> None:
+    credentials = new_manager_credentials()
+    server = build_open_server(credentials)
+    async with serve_on_loopback(server) as address, open_channel(address, credentials) as channel:
+        await channel.channel_ready()
+        (connection,) = server.connections
+        monkeypatch.setattr("transport.connection.measure_round_trip_s", lambda _: round_trip_s)
+        monkeypatch.setattr("transport.connection.measure_silence_s", lambda _: 2.5)
+
+        assert (connection._compute_ping_wait_s(2.5) <= 0) == is_overdue
+
+
 async def test_managers_detect_each_others_dead_host() -> None:
     async with open_stream(open_manager_channel) as harness, asyncio.timeout(_LIMIT_S):
         await harness.relay.cut()

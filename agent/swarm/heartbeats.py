@@ -1,0 +1,73 @@
+"""A session's heartbeats, and the pings between them.
+
+Only a side that sends learns that its connection is lost, and the heartbeat period may be minutes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from agent.core.reconnect import get_ping_interval_s
+from agent.ports.dispatcher import LeaderRedirect
+from agent.ports.random_source import RandomSource
+from process.clock import Clock
+from process.tasks import wait_first
+
+# The fraction of the interval by which heartbeats may be early, so that nodes do not synchronize.
+_JITTER = 0.2
+_TIMEOUT_S = 120.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Heartbeats:
+    """The calls of one session.
+
+    send:                   takes a timeout; returns the seconds until the next heartbeat.
+    before_send:            receives the seconds until a heartbeat is sent.
+    ping:                   takes a timeout; None if the connection crosses no network.
+    wait_for_other_leader:  takes the time that the leader's answer is expected to need.
+    """
+
+    clock: Clock
+    random: RandomSource
+    send: Callable[[float], Awaitable[float]]
+    before_send: Callable[[float], None]
+    ping: Callable[[float], Awaitable[None]] | None
+    get_reconnect_window_s: Callable[[], float]
+    wait_for_other_leader: Callable[[float], Awaitable[LeaderRedirect]]
+
+    async def run(self, period_s: float, response_s: float) -> LeaderRedirect:
+        """Send heartbeats; return if an answer is late because the cluster has another leader.
+
+        response_s:  how long the leader took for its last response.
+        """
+        while True:
+            delay_s = period_s * (1 - _JITTER * self.random())
+            self.before_send(delay_s)
+            if redirect := await self._ping_for(delay_s, response_s):
+                return redirect
+            sent_s = self.clock.now_s()
+            outcome: float | LeaderRedirect = await wait_first(
+                self.send(_TIMEOUT_S), self.wait_for_other_leader(response_s)
+            )
+            if isinstance(outcome, LeaderRedirect):
+                return outcome
+            period_s, response_s = outcome, self.clock.now_s() - sent_s
+
+    async def _ping_for(self, duration_s: float, response_s: float) -> LeaderRedirect | None:
+        """Ping the leader until the time is over, or the cluster has another leader."""
+        end_s = self.clock.now_s() + duration_s
+        interval_s = get_ping_interval_s(self.get_reconnect_window_s())
+        while self.ping is not None and end_s - self.clock.now_s() > interval_s:
+            await self.clock.sleep(interval_s)
+            if self.clock.now_s() >= end_s:
+                return None
+            outcome: LeaderRedirect | None = await wait_first(
+                self.ping(_TIMEOUT_S), self.wait_for_other_leader(response_s)
+            )
+            if outcome is not None:
+                return outcome
+        if (remaining_s := end_s - self.clock.now_s()) > 0:
+            await self.clock.sleep(remaining_s)
+        return None
