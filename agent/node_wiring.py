@@ -37,6 +37,7 @@ from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.health.disks import DiskWatch
 from agent.health.monitor import HealthMonitor
 from agent.overlay.bridge_subnets import BridgeSubnets
+from agent.overlay.mtu import MtuFollower
 from agent.overlay.sync import OverlaySync
 from agent.ports.manager_api import LocalManagerClient
 from agent.ports.manager_process import ManagerLauncher
@@ -63,7 +64,7 @@ from engine.containers.disconnect import disconnect
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
 from engine.overlay.gateway import close_gateway
-from engine.paths.report import list_broken_paths, probe_paths
+from engine.paths.report import probe_paths
 from engine.ports.attachments import NoAttachments
 from engine.wiring import Engine
 from pki.channels import Credentials, open_session_channel, open_upload_channel
@@ -101,11 +102,17 @@ def new_node(
         random,
     )
     health = HealthMonitor(clock, random)
-    health.set_path_source(
-        partial(list_broken_paths, engine.overlay), partial(probe_paths, engine.overlay)
-    )
     health.add_problem_source("the host's network", engine.keeper.list_problems)
     nodes: list[SwarmNode] = []  # filled below: the node and its overlays refer to each other
+    mtu = MtuFollower(
+        engine.overlay,
+        clock,
+        list_interfaces,
+        lambda: (nodes[0].data_path_address, nodes[0].state.local),  # the first may be NAT's
+    )
+    health.set_path_source(mtu.list_broken_paths, partial(probe_paths, engine.overlay))
+    health.add_problem_source("the MTU", mtu.list_problems)
+    health.get_link_mtu = lambda: mtu.measured_bytes
     overlays = OverlaySync(
         EngineOverlay(engine.overlay, list_interfaces),
         clock,
@@ -181,6 +188,8 @@ def new_node(
             overlays=overlays,
             usage=UsageSampler(counters.read, clock),
             health=health,
+            follow_mtu=mtu.run,
+            set_cluster_mtu=mtu.set_cluster_mtu,
             host_networks=host_networks,
             set_address_ranges=bridges.set_ranges,
             watch_disks=disks.run,

@@ -470,6 +470,7 @@ def _session_from_wire(message: wire.SessionMessage) -> SessionMessage | LeaderR
         compatibility_level=message.compatibility_level,
         address_pools=tuple(message.address_pools),
         node_blocks=tuple(message.node_blocks),
+        link_mtu=message.link_mtu,
     )
 
 

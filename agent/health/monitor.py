@@ -39,6 +39,7 @@ class HealthMonitor:
         self._path_sources: dict[str, Callable[[], Iterable[BrokenPath]]] = {}
         self._probes: dict[str, Callable[[], Awaitable[Iterable[BrokenPath]]]] = {}
         self.spread_s = 0.0
+        self.get_link_mtu: Callable[[], int] = lambda: 0
         self.hostnames: Mapping[str, str] = {}
         self.clock_offset = ClockOffset()
         self.add_problem_source("the clock", self.clock_offset.list_problems)
@@ -65,7 +66,11 @@ class HealthMonitor:
         paths = _collect(self._path_sources, failures)
         problems = _collect(self._problem_sources, failures)
         return limit_report(
-            HealthReport(broken_paths=tuple(paths), problems=(*problems, *failures))
+            HealthReport(
+                broken_paths=tuple(paths),
+                problems=(*problems, *failures),
+                link_mtu_bytes=self.get_link_mtu(),
+            )
         )
 
     async def probe(self) -> HealthReport:

@@ -1,28 +1,160 @@
-"""Compare the MTU of overlay networks with that of the interface that carries their tunnels."""
+"""Follow the link MTU: the size of the largest packet that passes between any two nodes.
+
+    the node's interface ─┐                  ┌─► the routes of its containers
+    its probes of paths ──┼─► the smallest ──┘
+    the leader ───────────┘◄── the smallest that any node has reported of the first two
+
+Nodes share their results, because a node probes only the peers to which it opens connections, but
+also sends large answers to the others.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import Final, Never
+
+import structlog
+from msgspec.structs import replace
 
 from agent.core.addresses import Interface
-from engine.core.overlay.overlay import default_mtu
+from api.errors import SkepError
+from api.types.node_health import MIN_LINK_MTU, BrokenPath, NodeProblem, PathFault
+from engine.core.overlay.path_mtu import compute_inner_mtu, fit_to_family
 from engine.networks.record import NetworkRecord
 from engine.overlay.encryption import is_encrypted
+from engine.overlay.env import OverlayEnv
+from engine.overlay.path_mtu import get_route_mtu, set_link_mtu
+from engine.overlay.record import has_explicit_mtu
+from engine.paths.report import list_broken_paths
+from process.clock import Clock
+from process.notifier import Notifier
+from process.tasks import wait_first
+
+log = structlog.get_logger(__name__)
+
+_ETHERNET_MTU: Final = 1500
+_POLL_INTERVAL_S: Final = 5.0
+# A limit outlasts its cause, as in the kernel: a path is only measured while it is in use, and a
+# new leader has no reports yet.
+_HOLD_S: Final = 600.0
+
+
+class MtuFollower:
+    """Lowers the MTU of overlay networks at once, and raises it when the cause is long gone.
+
+    get_addresses:  returns the addresses that may carry the tunnels, the most likely first.
+    measured_bytes: this node's own result, for the leader; 0 if Ethernet's MTU fits.
+    """
+
+    def __init__(
+        self,
+        env: OverlayEnv,
+        clock: Clock,
+        list_interfaces: Callable[[], Awaitable[list[Interface]]],
+        get_addresses: Callable[[], Sequence[str]],
+    ) -> None:
+        self._env = env
+        self._clock = clock
+        self._list_interfaces = list_interfaces
+        self._get_addresses = get_addresses
+        self._interfaces: Sequence[Interface] = ()
+        self._cluster_bytes = 0
+        self._seen_s: dict[int, float] = {}  # when each limit was last in force
+        self._started_s = clock.now_s()
+        self._applied: tuple[int, bool] | None = None
+        self._has_failed = False
+        self._changed = Notifier()
+        self.measured_bytes = 0
+
+    def set_cluster_mtu(self, link_mtu: int) -> None:
+        """Take the smallest link MTU that any node has reported; 0 if there is none."""
+        if link_mtu != self._cluster_bytes:
+            self._cluster_bytes = link_mtu
+            self._changed.notify()
+
+    async def run(self) -> Never:
+        """Follow the link MTU until cancelled."""
+        while True:
+            seen = self._cluster_bytes, list_broken_paths(self._env)
+            await self.update()
+            if seen == (self._cluster_bytes, list_broken_paths(self._env)):
+                await wait_first(
+                    self._clock.sleep(_POLL_INTERVAL_S),
+                    self._changed.wait(),
+                    self._env.state.broken_paths_changed.wait(),
+                )
+
+    async def update(self) -> None:
+        """Measure once, and apply the result if it has changed."""
+        try:
+            self._interfaces = await self._list_interfaces()
+        except SkepError as error:
+            log.warning("overlay.interfaces_not_read", error=error.message)
+        self.measured_bytes = self._measure()
+        now_s = self._clock.now_s()
+        self._seen_s |= dict.fromkeys({self.measured_bytes, self._cluster_bytes} - {0}, now_s)
+        self._seen_s = {mtu: at_s for mtu, at_s in self._seen_s.items() if now_s - at_s < _HOLD_S}
+        link_mtu, may_raise = min(self._seen_s, default=0), now_s - self._started_s >= _HOLD_S
+        if (link_mtu, may_raise) != self._applied:
+            if link_mtu != self._env.state.link_mtu:
+                log.info("overlay.link_mtu_changed", link_mtu=link_mtu or _ETHERNET_MTU)
+            self._has_failed = not await set_link_mtu(self._env, link_mtu, may_raise=may_raise)
+            self._applied = None if self._has_failed else (link_mtu, may_raise)
+
+    def list_broken_paths(self) -> list[BrokenPath]:
+        """Return the broken paths, without the losses of large packets that this class prevents."""
+        paths = []
+        for path in list_broken_paths(self._env):
+            if path.fault is not PathFault.LOSES_LARGE_PACKETS or self._has_failed:
+                paths.append(path)
+            elif unfit := tuple(id_ for id_ in path.network_ids if not self._can_fit(id_, path)):
+                paths.append(replace(path, network_ids=unfit))
+        return paths
+
+    def list_problems(self) -> list[NodeProblem]:
+        """Return a problem for each network whose own MTU is too large for the interface."""
+        return [
+            NodeProblem(reason="mtu-too-large", message=message, is_error=False)
+            for message in diagnose_mtu(self._env.store.all(), self._interfaces)
+        ]
+
+    def _measure(self) -> int:
+        own = (
+            interface.mtu
+            for address in self._get_addresses()
+            for interface in self._interfaces
+            if address in map(str, interface.addresses)
+        )
+        probed = (path.mtu_bytes for path in list_broken_paths(self._env) if path.mtu_bytes)
+        smallest = min([next(own, _ETHERNET_MTU), *probed])
+        return max(smallest, MIN_LINK_MTU) if smallest < _ETHERNET_MTU else 0
+
+    def _can_fit(self, network_id: str, path: BrokenPath) -> bool:
+        network = self._env.store.find(network_id)
+        if network is None:
+            return True
+        limit = compute_inner_mtu(path.address, path.mtu_bytes, is_encrypted=path.is_encrypted)
+        mtu = get_route_mtu(network, max(path.mtu_bytes, MIN_LINK_MTU)) or network.mtu
+        # Ingress always has IPv6, and its user could do nothing about that.
+        return fit_to_family(mtu, 6 if network.ipv6 and not network.is_ingress else 4) <= limit
 
 
 def diagnose_mtu(networks: Iterable[NetworkRecord], interfaces: Sequence[Interface]) -> list[str]:
-    """Return a message for each overlay network whose largest packets do not fit."""
+    """Return a message for each overlay network whose MTU option does not fit the interface."""
     problems = []
     for network in networks:
-        if network.overlay is None:
+        if network.overlay is None or not has_explicit_mtu(network):
             continue
         address = network.overlay.address
         for interface in interfaces:
-            limit = default_mtu(address, is_encrypted=is_encrypted(network), link_mtu=interface.mtu)
-            if address in map(str, interface.addresses) and network.mtu > limit:
+            if address not in map(str, interface.addresses):
+                continue
+            limit = compute_inner_mtu(address, interface.mtu, is_encrypted=is_encrypted(network))
+            if network.mtu > limit:
                 problems.append(
                     f"network {network.name}: its MTU of {network.mtu} does not fit into tunnels "
                     f"on {interface.name} (MTU {interface.mtu}), so large packets may be lost: "
-                    f"create the network again with -o com.docker.network.driver.mtu={limit}"
+                    "create the network again without that option, or with "
+                    f"-o com.docker.network.driver.mtu={limit}"
                 )
     return problems

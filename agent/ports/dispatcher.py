@@ -64,6 +64,7 @@ class SessionMessage:
     compatibility_level: str = ""  # "" from a manager before 0.4.0
     address_pools: tuple[str, ...] = ()
     node_blocks: tuple[str, ...] = ()  # networks that contain the addresses of nodes
+    link_mtu: int = 0  # the narrowest link between nodes; 0 if none is below 1500 bytes
 
 
 @dataclass(frozen=True, slots=True)

@@ -81,6 +81,8 @@ class NodeEnv:
     random: RandomSource
     describe: Callable[[], Awaitable[NodeDescription]]
     host_networks: Callable[[], Awaitable[HostNetworks]]
+    follow_mtu: Callable[[], Coroutine[Any, Any, None]]
+    set_cluster_mtu: Callable[[int], None]
     set_address_ranges: Callable[[Sequence[str], Sequence[str], str], None]
     worker: TaskWorker
     follow_events: Callable[[], Awaitable[None]]
@@ -296,6 +298,7 @@ class SwarmNode:
                 await self._load_or_request_certificate(should_retry=isinstance(mode, ResumeSwarm))
             async with asyncio.TaskGroup() as group:
                 await self._start_role(group, mode)
+                group.create_task(self._env.follow_mtu(), name="swarm.mtu")
                 group.create_task(self._env.worker.run(), name="swarm.tasks")
                 group.create_task(self._env.watch_disks(), name="swarm.disks")
                 group.create_task(self._env.overlays.run(), name="swarm.overlays")
@@ -454,6 +457,7 @@ class SwarmNode:
         self._env.health.spread_s = message.reconnect_window_s
         self._env.set_address_ranges(message.address_pools, message.node_blocks, self.state.local)
         self._env.overlays.heartbeat_s = message.heartbeat_s
+        self._env.set_cluster_mtu(message.link_mtu)
         self._has_session = True
         self._membership_error = ""
         certificates = self._env.certificates

@@ -16,6 +16,8 @@ from msgspec.structs import replace
 from process.printable import sanitize_line
 
 MAX_REPORT_BYTES: Final = 256 * 1024
+MIN_LINK_MTU: Final = 1000
+"""Overlay networks adapt to no narrower link, which limits the harm of a wrong measurement."""
 MAX_BROKEN_PATHS: Final = 64
 _MAX_NETWORKS: Final = 32
 _MAX_PROBLEMS: Final = 16
@@ -63,11 +65,15 @@ class NodeProblem(Struct, frozen=True, kw_only=True):
 
 
 class HealthReport(Struct, frozen=True, kw_only=True):
-    """All of a node's present faults. `has_more_paths`: too many are broken to list them all."""
+    """All of a node's present faults. `has_more_paths`: too many are broken to list them all.
+
+    link_mtu_bytes is no fault: the node's narrowest link, if that is below 1500 bytes; else 0.
+    """
 
     broken_paths: tuple[BrokenPath, ...] = ()
     problems: tuple[NodeProblem, ...] = ()
     has_more_paths: bool = False
+    link_mtu_bytes: int = 0
 
 
 def limit_report(report: HealthReport) -> HealthReport:

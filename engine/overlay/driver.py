@@ -40,6 +40,7 @@ from engine.overlay.namespace import (
     open_namespace,
     remove_stale_namespaces,
 )
+from engine.overlay.path_mtu import limit_sandbox
 from engine.overlay.tunnel_filter import list_tunnel_ports
 from engine.ports.network import LinkSpec
 
@@ -104,6 +105,7 @@ class OverlayDriver(NetworkDriver):
 
     async def sync_sandbox(self, sandbox: SandboxRecord) -> None:
         """Set up load balancing for the services on all of the sandbox's networks."""
+        await limit_sandbox(self._env, sandbox)
         await rebuild_balancer(self._env, sandbox)
         if self._env.state.gateway is not None:
             await self._env.state.gateway.steer(sandbox.container_id)
@@ -158,6 +160,7 @@ class OverlayDriver(NetworkDriver):
         spec = self.link_spec(network, endpoint, {})
         await self._env.links.remove_link(sandbox.container_id, spec)
         await self._env.links.attach(sandbox.container_id, spec)
+        await limit_sandbox(self._env, sandbox)
         return True
 
     async def shut_down(self) -> None:

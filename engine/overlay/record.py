@@ -62,6 +62,11 @@ def build_overlay_record(network: ClusterNetwork, node_address: str) -> NetworkR
     )
 
 
+def has_explicit_mtu(network: NetworkRecord) -> bool:
+    """Return whether the user has set the MTU of an overlay network."""
+    return network.options.get(_MTU_OPTION, "").isdecimal()
+
+
 def _is_encrypted(network: ClusterNetwork) -> bool:
     driver = network.Spec.DriverConfiguration
     requested: Iterable[str] = driver.Options if driver is not None else ()

@@ -104,6 +104,8 @@ class OverlayState:
         self.update_lock = asyncio.Lock()
         # Set when networks, members or services change; the prober clears it.
         self.changed = asyncio.Event()
+        # The largest packet that passes between the nodes; 0 if nothing limits it.
+        self.link_mtu = 0
         self.encryption = EncryptionState()
         self.balancers: dict[str, BalancerTable] = {}
         # Sandboxes from the previous daemon run whose balancer tables have not been rebuilt yet.

@@ -125,6 +125,14 @@ class Links(Protocol):
     async def remove_link(self, key: str, link: LinkSpec) -> None:
         """Remove a link from a namespace, if the link exists. Errors: Internal."""
 
+    async def set_route_mtu(
+        self, key: str, link: str, mtus: Mapping[int, int], *, may_raise: bool
+    ) -> None:
+        """Set the MTU of the routes over a namespace's link, by IP version; 0 is the link's own.
+
+        Without `may_raise`, a route keeps a lower MTU. Errors: Internal.
+        """
+
     async def set_default_routes(self, key: str, routes: Sequence[DefaultRoute]) -> None:
         """Replace a namespace's default routes with these, one per family. Errors: Internal."""
 

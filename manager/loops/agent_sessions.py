@@ -39,6 +39,7 @@ from manager.core.store.tables import ACCESS_SETTINGS, CLUSTERS, NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import WatchFilter
 from manager.core.swarm_spec import DEFAULT_HEARTBEAT_NS
+from manager.health.core.link_mtus import LinkMtus
 from manager.health.core.reports import HealthReports
 from manager.loops.failure_detector import FailureDetector, change_nodes
 from manager.loops.host_networks import HostNetworkRecords
@@ -98,6 +99,7 @@ class AgentSessions:
         self._store = store
         self._clock = clock
         self.health = HealthReports()
+        self._link_mtus = LinkMtus()
         self._detector = FailureDetector(
             store,
             clock,
@@ -204,6 +206,12 @@ class AgentSessions:
             raise NoSession
         return self._table.period_s
 
+    def record_link_mtu(self, node_id: str, link_mtu: int) -> None:
+        """Record a node's narrowest link, or none with 0, and tell all nodes the narrowest."""
+        if self._link_mtus.put(node_id, link_mtu):
+            for feed in self._feeds.values():
+                feed.wake()
+
     def record_usage(self, node_id: str, report: UsageReport | None) -> None:
         """Store the samples that came with a node's heartbeat."""
         now_s = self._clock.now_s()
@@ -289,6 +297,7 @@ class AgentSessions:
             cluster.meta.version_index,
             has_policy,
             self._host_networks.node_blocks,
+            self._link_mtus.smallest,
             self._reconnect_window_s,
             self.period_s,
             *((node.id, node.manager) for node in managers),
@@ -306,6 +315,7 @@ class AgentSessions:
                     heartbeat_period_s=self.period_s,
                     compatibility_level=level,
                     node_blocks=self._host_networks.node_blocks,
+                    link_mtu=self._link_mtus.smallest,
                 ),
             )
         _, info = self._cluster_info_cache
@@ -363,6 +373,7 @@ class AgentSessions:
     def _end_streams(self, node_id: str) -> None:
         self._feeds.pop(node_id, None)
         self.health.drop(node_id)
+        self.record_link_mtu(node_id, 0)
         for callback in self._on_end.pop(node_id, ()):
             callback(NoSession())
 

@@ -162,7 +162,9 @@ class DispatcherService:
         """Record the faults of the caller's node. Errors: NoSession, NotLeader, InvalidArgument."""
         sessions, node_id = self._require_sessions(), caller().node_id
         sessions.attach(node_id, request.session_id)
-        sessions.health.put(node_id, _decode_health(request.report))
+        report = _decode_health(request.report)
+        sessions.record_link_mtu(node_id, report.link_mtu_bytes)
+        sessions.health.put(node_id, msgspec.structs.replace(report, link_mtu_bytes=0))
         return ReportHealthResponse(hostnames=sessions.list_peer_hostnames(node_id))
 
     def _require_sessions(self) -> AgentSessions:
@@ -193,6 +195,7 @@ def _session_to_wire(info: SessionInfo) -> Iterator[SessionMessage]:
         compatibility_level=cluster_info.compatibility_level,
         address_pools=cluster_info.address_pools,
         node_blocks=cluster_info.node_blocks,
+        link_mtu=cluster_info.link_mtu,
         managers=[_manager_to_wire(peer) for peer in cluster_info.managers],
         role=_ROLES[info.role],
         root_certificates=cluster_info.roots.encode(),

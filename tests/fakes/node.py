@@ -419,6 +419,9 @@ class _Links:
     async def set_default_routes(self, key: str, routes: object) -> None:
         self._machine.step("routes")
 
+    async def set_route_mtu(self, key: str, link: str, mtus: object, *, may_raise: bool) -> None:
+        return
+
     async def route_by_source(self, key: str, routes: object) -> None:
         return
 

@@ -19,6 +19,7 @@ from engine.adapters.network.link_parents import create_subinterface, ensure_par
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
 from engine.adapters.network.overlay_links import connect_to_overlay
+from engine.adapters.network.route_mtu import set_route_mtu
 from engine.adapters.network.sandbox_routes import route_by_source, set_default_routes
 from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.network.user_namespace import create_namespaces
@@ -101,6 +102,13 @@ class KernelLinks:
             await self._run(lambda: moved_links.move_out(self._directory / key, link))
         else:
             await self._run(lambda: _delete_in_namespace(self._directory / key, link.name))
+
+    async def set_route_mtu(
+        self, key: str, link: str, mtus: Mapping[int, int], *, may_raise: bool
+    ) -> None:
+        """Set the MTU of the routes over a namespace's link, by IP version. Errors: Internal."""
+        path = self._directory / key
+        await self._run(lambda: set_route_mtu(path, link, mtus, may_raise=may_raise))
 
     async def set_default_routes(self, key: str, routes: Sequence[DefaultRoute]) -> None:
         """Replace a namespace's default routes. Errors: Internal."""

@@ -37,6 +37,7 @@ class ClusterSessionInfo(Struct, frozen=True):
     compatibility_level: str = ""
     address_pools: tuple[str, ...] = ()
     node_blocks: tuple[str, ...] = ()
+    link_mtu: int = 0
 
 
 class SessionInfo(Struct, frozen=True):
@@ -59,6 +60,7 @@ def build_cluster_info(
     heartbeat_period_s: float = 0.0,
     compatibility_level: str = "",
     node_blocks: tuple[str, ...] = (),
+    link_mtu: int = 0,
 ) -> ClusterSessionInfo:
     """Return the information for all nodes, from the cluster and its managers' nodes."""
     root = cluster.root
@@ -84,6 +86,7 @@ def build_cluster_info(
         compatibility_level=compatibility_level,
         address_pools=tuple(cluster.address_pools),
         node_blocks=node_blocks,
+        link_mtu=link_mtu,
     )
 
 

@@ -17,7 +17,7 @@ def overlay(address: str, mtu: int, options: dict[str, str]) -> NetworkRecord:
         driver="overlay",
         created_ns=0,
         mtu=mtu,
-        options=options,
+        options={**options, "com.docker.network.driver.mtu": str(mtu)},
         overlay=tunnels,
     )
 

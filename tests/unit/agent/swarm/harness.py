@@ -126,6 +126,8 @@ class SwarmHarness:
                 worker=idle_worker(FakeClock()),
                 overlays=idle_overlays(FakeClock()),
                 usage=idle_sampler(FakeClock()),
+                follow_mtu=lambda: asyncio.sleep(0),
+                set_cluster_mtu=lambda _: None,
                 host_networks=no_host_networks,
                 set_address_ranges=lambda *_: None,
                 health=HealthMonitor(FakeClock(), lambda: 0.0),

@@ -70,6 +70,8 @@ class NodeHarness:
                 worker=idle_worker(self.clock),
                 overlays=idle_overlays(self.clock),
                 usage=idle_sampler(self.clock),
+                follow_mtu=lambda: asyncio.sleep(0),
+                set_cluster_mtu=lambda _: None,
                 host_networks=no_host_networks,
                 set_address_ranges=lambda *_: None,
                 health=HealthMonitor(FakeClock(), lambda: 0.0),

@@ -1,0 +1,63 @@
+"""Limit the packets that containers send on overlay networks to the link MTU.
+
+The limit is on the containers' routes, not on their interfaces: an interface also drops larger
+packets that arrive, and other nodes may not have lowered their limit yet.
+"""
+
+from __future__ import annotations
+
+import structlog
+
+from api.errors import SkepError
+from engine.core.overlay.path_mtu import compute_inner_mtu, fit_to_family
+from engine.networks.record import NetworkRecord, SandboxRecord
+from engine.overlay.encryption import is_encrypted
+from engine.overlay.env import OverlayEnv
+from engine.overlay.record import has_explicit_mtu
+
+log = structlog.get_logger(__name__)
+
+
+def get_route_mtu(network: NetworkRecord, link_mtu: int) -> int:
+    """Return the MTU of the routes to a network; 0 if its own MTU fits, or the user has set it."""
+    if network.overlay is None or not link_mtu or has_explicit_mtu(network):
+        return 0
+    mtu = compute_inner_mtu(network.overlay.address, link_mtu, is_encrypted=is_encrypted(network))
+    return mtu if mtu < network.mtu else 0
+
+
+async def set_link_mtu(env: OverlayEnv, link_mtu: int, *, may_raise: bool) -> bool:
+    """Apply a link MTU to all sandboxes, and to later ones; return whether all have it.
+
+    Without `may_raise`, a sandbox keeps a lower limit, such as one of the previous daemon.
+    """
+    env.state.link_mtu = link_mtu
+    if not link_mtu and not may_raise:
+        return True
+    is_complete = True
+    for container_id in [sandbox.container_id for sandbox in env.store.all_sandboxes()]:
+        # The lock waits for a sandbox that is being set up, or connected to a network.
+        async with env.store.lock(container_id):
+            if (sandbox := env.store.sandbox(container_id)) is not None:
+                is_complete &= await limit_sandbox(env, sandbox, may_raise=may_raise)
+    return is_complete
+
+
+async def limit_sandbox(
+    env: OverlayEnv, sandbox: SandboxRecord, *, may_raise: bool = False
+) -> bool:
+    """Apply the link MTU to a sandbox's routes to overlay networks; log a failure, as False."""
+    for endpoint in sandbox.endpoints:
+        network = env.store.find(endpoint.network_id)
+        if network is None or network.overlay is None or has_explicit_mtu(network):
+            continue
+        if not (mtu := get_route_mtu(network, env.state.link_mtu)) and not may_raise:
+            continue
+        mtus = {version: fit_to_family(mtu, version) for version in (4, 6)}
+        container_id = sandbox.container_id
+        try:
+            await env.links.set_route_mtu(container_id, endpoint.name, mtus, may_raise=may_raise)
+        except SkepError as error:
+            log.warning("network.mtu_not_set", container_id=container_id, error=error.message)
+            return False
+    return True
