@@ -388,6 +388,7 @@ class _Kernel:
 
 class _Links:
     def __init__(self, machine: Machine) -> None:
+        self.route_mtus: dict[str, object] = {}
         self._machine = machine
 
     def namespace_path(self, key: str) -> str:
@@ -420,7 +421,7 @@ class _Links:
         self._machine.step("routes")
 
     async def set_route_mtu(self, key: str, link: str, mtus: object, *, may_raise: bool) -> None:
-        return
+        self.route_mtus[key] = mtus
 
     async def route_by_source(self, key: str, routes: object) -> None:
         return
