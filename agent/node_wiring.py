@@ -26,6 +26,7 @@ from agent.adapters.engine_executor import EngineExecutor
 from agent.adapters.engine_logs import EngineLogs
 from agent.adapters.engine_overlay import EngineOverlay
 from agent.adapters.engine_volumes import list_named_volumes
+from agent.adapters.host_firewall import check_host_firewall
 from agent.adapters.interfaces import list_interfaces
 from agent.adapters.limited_sockets import LimitedSockets
 from agent.adapters.overlay_journal import OverlayJournal
@@ -36,6 +37,7 @@ from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.health.disks import DiskWatch
 from agent.health.monitor import HealthMonitor
+from agent.health.stopped_processes import check_stopped_processes
 from agent.overlay.bridge_subnets import BridgeSubnets
 from agent.overlay.mtu import MtuFollower
 from agent.overlay.sync import OverlaySync
@@ -101,8 +103,7 @@ def new_node(
         clock,
         random,
     )
-    health = HealthMonitor(clock, random)
-    health.add_problem_source("the host's network", engine.keeper.list_problems)
+    health = _create_health_monitor(engine, clock, random)
     nodes: list[SwarmNode] = []  # filled below: the node and its overlays refer to each other
     mtu = MtuFollower(
         engine.overlay,
@@ -202,6 +203,19 @@ def new_node(
     )
     nodes.append(node)
     return node
+
+
+def _create_health_monitor(
+    engine: Engine, clock: Clock, random: Callable[[], float]
+) -> HealthMonitor:
+    def list_pids() -> dict[str, int]:
+        return {p.task_id: p.pid for p in list_task_processes(engine.containers.store.all())}
+
+    health = HealthMonitor(clock, random)
+    health.add_problem_source("the host's network", engine.keeper.list_problems)
+    health.add_check("the tasks' processes", partial(check_stopped_processes, list_pids))
+    health.add_check("the host's firewall", partial(check_host_firewall, engine.overlay.state))
+    return health
 
 
 async def _describe_with_volumes(

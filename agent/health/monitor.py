@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final, Never, TypeVar
 
@@ -21,6 +22,8 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 _POLL_INTERVAL_S: Final = 1.0
+_CHECK_INTERVAL_S: Final = 7.0
+_CHECK_TIMEOUT_S: Final = 10.0
 _BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
 
 
@@ -38,6 +41,8 @@ class HealthMonitor:
         self._problem_sources: dict[str, Callable[[], Iterable[NodeProblem]]] = {}
         self._path_sources: dict[str, Callable[[], Iterable[BrokenPath]]] = {}
         self._probes: dict[str, Callable[[], Awaitable[Iterable[BrokenPath]]]] = {}
+        self._checks: dict[str, Callable[[], Awaitable[Iterable[NodeProblem]]]] = {}
+        self._check_results: dict[str, Iterable[NodeProblem]] = {}
         self.spread_s = 0.0
         self.get_link_mtu: Callable[[], int] = lambda: 0
         self.hostnames: Mapping[str, str] = {}
@@ -49,6 +54,11 @@ class HealthMonitor:
     ) -> None:
         """Add a function that returns present problems. `name` says what it checks: "the disk"."""
         self._problem_sources[name] = list_problems
+
+    def add_check(self, name: str, check: Callable[[], Awaitable[Iterable[NodeProblem]]]) -> None:
+        """Add a source that needs I/O. It runs every few seconds, and for `skep doctor`."""
+        self._checks[name] = check
+        self.add_problem_source(name, lambda: self._check_results.get(name, ()))
 
     def set_path_source(
         self,
@@ -75,6 +85,7 @@ class HealthMonitor:
 
     async def probe(self) -> HealthReport:
         """Send packets through all tunnels now, and return the present faults."""
+        await self._run_checks()
         failures = []
         for name, probe_now in self._probes.items():
             try:
@@ -83,6 +94,20 @@ class HealthMonitor:
                 failures.append(describe_failed_check(name, error))
         report = self.build_report()
         return replace(report, problems=(*report.problems, *failures))
+
+    async def repeat_checks(self) -> Never:
+        """Run the checks until cancelled, also without a session."""
+        while True:
+            await self._clock.sleep(_CHECK_INTERVAL_S)
+            await self._run_checks()
+
+    async def _run_checks(self) -> None:
+        for name, check in self._checks.items():
+            try:
+                async with asyncio.timeout(_CHECK_TIMEOUT_S):
+                    self._check_results[name] = [*await check()]
+            except Exception as error:  # as in `_collect`
+                self._check_results[name] = [describe_failed_check(name, error)]
 
     async def run(self, dispatcher: DispatcherClient, session_id: str) -> Never:
         """Report each change during a session. A failure never ends it: older leaders refuse all.

@@ -84,7 +84,8 @@ class NodeMetricsApp(Struct, frozen=True):
 
         node = self.membership.node
         certificate_expiry_s = 0 if node is None else node.certificate_expiry_s
-        collector = NodeCollector(self.data_root, self.counts(), certificate_expiry_s)
+        health = None if node is None else node.health.build_report()
+        collector = NodeCollector(self.data_root, self.counts(), certificate_expiry_s, health)
         return await asyncio.to_thread(collector.render) + await self._fetch_manager_metrics()
 
     async def _fetch_manager_metrics(self) -> bytes:

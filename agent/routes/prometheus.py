@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import resource
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,6 +13,7 @@ from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from api.types.node_health import HealthReport, PathFault
 from engine.system.env import ObjectCounts
 
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -24,6 +26,7 @@ class NodeCollector(Collector):
     data_root: Path
     counts: ObjectCounts
     certificate_expiry_s: float
+    health: HealthReport | None = None
 
     def render(self) -> bytes:
         """Return the metrics as text. Blocks: call it in a thread."""
@@ -53,6 +56,21 @@ class NodeCollector(Collector):
                 "Expiry of the node's certificate, which is renewed at half its lifetime.",
                 self.certificate_expiry_s,
             )
+        if self.health is not None:
+            yield from _collect_health(self.health)
+
+
+def _collect_health(report: HealthReport) -> Iterator[Metric]:
+    paths = GaugeMetricFamily(
+        "skep_broken_paths", "Tunnels to other nodes that fail their probes.", labels=["fault"]
+    )
+    for fault in PathFault:
+        paths.add_metric([fault], sum(path.fault is fault for path in report.broken_paths))
+    yield paths
+    problems = GaugeMetricFamily("skep_problems", "The node's own problems.", labels=["reason"])
+    for reason, count in Counter(problem.reason for problem in report.problems).items():
+        problems.add_metric([reason], count)
+    yield problems
 
 
 def _collect_process() -> Iterator[Metric]:

@@ -302,6 +302,7 @@ class SwarmNode:
                 group.create_task(self._env.worker.run(), name="swarm.tasks")
                 group.create_task(self._env.watch_disks(), name="swarm.disks")
                 group.create_task(self._env.overlays.run(), name="swarm.overlays")
+                group.create_task(self._env.health.repeat_checks(), name="swarm.health")
                 group.create_task(self._tunnels.run(), name="swarm.tunnels")
                 group.create_task(self._run_session(), name="swarm.session")
                 group.create_task(self._follow_events(), name="swarm.events")

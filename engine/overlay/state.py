@@ -7,10 +7,11 @@ of a service.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
+from api.types.gateway import HttpRoute
 from api.types.node_health import BrokenPath
 from api.types.overlay import Member, OverlayService, canary_side_id
 from engine.core.networks.dns import DnsEntry
@@ -159,6 +160,11 @@ class OverlayState:
         """Return whether a service has an HTTP route on any network of this node."""
         services = (net_state.services.get(service_id) for net_state in self._networks.values())
         return any(service is not None and service.http is not None for service in services)
+
+    def iter_routes(self) -> Iterator[HttpRoute]:
+        """Yield the HTTP routes of all networks."""
+        for network in self._networks.values():
+            yield from filter(None, (service.http for service in network.services.values()))
 
     def cancel_expiry(self, targets: Iterable[FlowTarget]) -> None:
         """Cancel the pending deletion of flows to targets that are back in service."""

@@ -36,6 +36,9 @@ from manager.stacks.core.ended import is_ended_server
 SLOW_START_NS: Final = 5 * 60 * 10**9
 """A task that has not started after this time is a problem, even without an error."""
 _SLOW_START: Final = "not started after five minutes"
+_DELAYED_START_NS: Final = 12 * 10**9
+"""A task that no node works on after this time gets a warning. A pull may take longer."""
+_LEVELS: Final = tuple(Level)
 _CRASH_LOOP_EXITS: Final = 2
 # Tasks report errors only as text.
 _IMAGE_ERROR: Final = re.compile(r"image|pull|manifest|registry|/v2/", re.IGNORECASE)
@@ -112,7 +115,7 @@ def _check_slots(
         return
     causes = [_find_cause(view, service, tasks, now_ns) for tasks in unfilled]
     starting = _Cause("starting", "starting", Level.PROGRESS)
-    cause = min(causes, key=lambda cause: cause.level is not Level.ERROR, default=starting)
+    cause = min(causes, key=lambda cause: _LEVELS.index(cause.level), default=starting)
     # Checked once, and not for each slot, because this visits all tasks of the dependencies.
     dependencies = describe_unmet_dependencies(view, service)
     if cause.level is Level.PROGRESS:
@@ -208,9 +211,15 @@ def _describe_start(view: View, newest: Task, now_ns: int) -> _Cause:
     if WAITS_FOR_REGISTRY in newest.status.Err:
         return _Cause("image", f"a task {newest.status.Err}")
     state = newest.status.Err or f"a task is {newest.status.State.value}"
-    if now_ns - max(newest.meta.created_ns, newest.start_ns) < SLOW_START_NS:
-        return _Cause("starting", state, Level.PROGRESS)
-    return _Cause("slow-start", f"{_SLOW_START}: {state}")
+    waited_ns = now_ns - max(newest.meta.created_ns, newest.start_ns)
+    if waited_ns >= SLOW_START_NS:
+        return _Cause("slow-start", f"{_SLOW_START}: {state}")
+    is_due = TaskState.READY < newest.desired_state <= TaskState.COMPLETE
+    if is_due and waited_ns >= _DELAYED_START_NS and newest.status.State <= TaskState.ASSIGNED:
+        if node is not None and newest.status.State is TaskState.ASSIGNED:
+            state = f"{node.display_name} has not accepted a task: check its daemon"
+        return _Cause("start-delayed", state, Level.WARNING)
+    return _Cause("starting", state, Level.PROGRESS)
 
 
 def _describe_failure(task: Task, prefix: str, reason: str) -> _Cause:

@@ -72,3 +72,20 @@ async def test_failed_source_hides_no_other(node):
         ("disk-full", "the disk is full"),
         ("check-failed", "the check of the clock failed: division by zero"),
     ]
+
+
+async def test_check_is_repeated_and_its_failure_is_a_problem(node):
+    results = [[FULL], OSError("no socket"), []]
+
+    async def check():
+        if isinstance(result := results.pop(0), Exception):
+            raise result
+        return result
+
+    node.monitor.add_check("the firewall", check)
+    checks = asyncio.create_task(node.monitor.repeat_checks())
+    await node.pass_seconds(25)
+    checks.cancel()
+
+    reasons = [[p.reason for p in report.problems] for report in node.manager.health_reports]
+    assert reasons == [["disk-full"], ["check-failed"], []]

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from prometheus_client.parser import text_string_to_metric_families
 
 from agent.routes.prometheus import NodeCollector
+from api.types.node_health import BrokenPath, HealthReport, NodeProblem, PathFault
 
 COUNTS = SimpleNamespace(running=3, paused=2, stopped=1)
 
@@ -52,3 +53,18 @@ def test_daemon_starts_without_importing_prometheus_client_or_wsproto() -> None:
     code = "import sys, agent.daemon; print({'prometheus_client', 'wsproto'} & set(sys.modules))"
 
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"
+
+
+def test_broken_paths_and_problems_are_counted(tmp_path: Path) -> None:
+    report = HealthReport(
+        broken_paths=(BrokenPath(node_id="n", address="", fault=PathFault.BLOCKED, port=4789),),
+        problems=(NodeProblem(reason="clock-offset", message=""),),
+    )
+
+    lines = NodeCollector(tmp_path, COUNTS, 0, report).render().decode().splitlines()
+
+    assert {
+        'skep_broken_paths{fault="blocked"} 1.0',
+        'skep_broken_paths{fault="silent"} 0.0',
+        'skep_problems{reason="clock-offset"} 1.0',
+    } <= set(lines)

@@ -247,3 +247,20 @@ async def test_credentials_are_a_warning_until_they_expire(reason: str, level: s
     running = task(TaskState.RUNNING, f"secret db: {reason}")
 
     assert await list_findings(WEB, running) == [f"{level} credentials"]
+
+
+@pytest.mark.parametrize(
+    ("state", "later_s", "finding"),
+    [
+        (TaskState.ASSIGNED, 5, "progress starting"),
+        (TaskState.ASSIGNED, 15, "warning start-delayed"),
+        (TaskState.NEW, 15, "warning start-delayed"),
+        (TaskState.PREPARING, 15, "progress starting"),
+    ],
+)
+async def test_task_that_no_node_works_on_is_a_problem(
+    state: TaskState, later_s: int, finding: str
+) -> None:
+    waiting = task(state, desired_state=TaskState.RUNNING)
+
+    assert await list_findings(WEB, waiting, later_ns=later_s * 10**9) == [finding]

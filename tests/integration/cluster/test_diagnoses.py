@@ -1,0 +1,112 @@
+"""`skep status` and `skep doctor` name faults on real nodes, and nothing once they are healed."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.services import create_service, running_tasks, wait_for_tasks
+from tests.integration.node.node import wait_until
+
+NEEDS_NEW_SWARM = True
+
+_SERVE = ("--stop-grace-period=1s", "busybox", "httpd", "-f")
+
+
+def list_problems(host: Host) -> list[str]:
+    output = host.skep("status", "--format=json", check=False)
+    problems = json.loads(output)["Problems"] if output else []
+    return [f"{p['Reason']} {p['Name']}: {p['Message']}" for p in problems]
+
+
+def wait_for_problem(host: Host, text: str) -> None:
+    wait_until(lambda: any(text in problem for problem in list_problems(host)), repr(text), 40)
+
+
+@contextmanager
+def firewall(host: Host, hook: str, rule: str) -> Iterator[None]:
+    chain = f"chain site {{ type filter hook {hook} priority -200; {rule}; }}"
+    host.run("nft", f"table inet site {{ {chain}; }}")
+    try:
+        yield
+    finally:
+        host.run("nft", "delete", "table", "inet", "site")
+
+
+@pytest.fixture(scope="module")
+def manager(swarm: Cluster) -> Host:
+    create_service(swarm[0], "web", "--mode=global", "-p", "8080:80", *_SERVE)
+    wait_for_tasks(swarm[0], "web", 3)
+    return swarm[0]
+
+
+@pytest.fixture(autouse=True)
+def _names_nothing_afterwards(manager: Host) -> Iterator[None]:
+    yield
+    wait_until(lambda: list_problems(manager) == [], "an empty status", 60)
+
+
+def test_closed_tunnel_port_is_one_finding_and_gets_no_tasks(swarm: Cluster, manager: Host) -> None:
+    victim = swarm[2]
+    with firewall(victim, "input", "udp dport 4789 drop"):
+        assert "open UDP port 4789" in victim.skep("network", "doctor", check=False)
+        wait_for_problem(manager, f"{victim.hostname} ({victim.address}) is cut off")
+        (problem,) = list_problems(manager)
+        assert problem.startswith(f"path-blocked {victim.hostname}: ")
+        assert "all 2 other nodes" in problem
+        doctor = swarm[1].skep("doctor", check=False)
+        assert f"cannot reach {victim.hostname} ({victim.address})" in doctor
+        wait_for_problem(victim, f"{manager.hostname} ({manager.address})")
+
+        wait_until(lambda: "nodes.cut_off" in manager.log_file.read_text(), "the decision", 30)
+        spread = ("--replicas=3", "--replicas-max-per-node=1", "-p", "8081:80")
+        create_service(manager, "api", *spread, *_SERVE)
+        wait_for_problem(manager, "2 of 3 tasks run: no suitable node (max replicas")
+        wait_for_problem(manager, "cut off from the task's networks: 1 node")
+        assert victim.info()["NodeID"] not in {t["NodeID"] for t in running_tasks(manager, "api")}
+    wait_for_tasks(manager, "api", 3)
+    manager.docker("service", "rm", "api")
+
+
+def test_worker_names_the_closed_port_of_its_manager(swarm: Cluster, manager: Host) -> None:
+    worker = swarm[1]
+    with firewall(manager, "input", f"ip saddr {worker.address} tcp dport 2377 drop"):
+        text = f"cannot reach the manager at {manager.address}:2377"
+        assert text in worker.skep("doctor", check=False)
+        assert text in worker.skep("status", check=False)
+
+
+def test_stopped_manager_is_named_by_its_own_node(manager: Host) -> None:
+    pid = manager.manager_pid()
+    assert pid is not None
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        assert "its own manager is unreachable" in manager.skep("status", check=False)
+        assert "its own manager is unreachable" in manager.skep("doctor", check=False)
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+def test_stopped_monitor_is_named(swarm: Cluster, manager: Host) -> None:
+    worker = swarm[1]
+    container = worker.docker("ps", "-q", "--filter=name=web").stdout.strip()
+    pid = worker.get(f"/containers/{container}/json")["State"]["Pid"]
+    monitor = int(Path(f"/proc/{pid}/stat").read_text().split()[3])
+    os.kill(monitor, signal.SIGSTOP)
+    try:
+        wait_for_problem(manager, f"process-stopped {worker.hostname}: ")
+    finally:
+        os.kill(monitor, signal.SIGCONT)
+
+
+def test_published_port_that_the_host_drops_is_named(swarm: Cluster, manager: Host) -> None:
+    with firewall(swarm[1], "prerouting", "iifname eth0 tcp dport { 22, 8080 } counter drop"):
+        wait_for_problem(manager, "its own firewall drops the published port 8080/tcp")
