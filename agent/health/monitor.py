@@ -23,6 +23,7 @@ T = TypeVar("T")
 
 _POLL_INTERVAL_S: Final = 1.0
 _CHECK_INTERVAL_S: Final = 7.0
+_RECHECK_INTERVAL_S: Final = 2.0  # so that a finding ends soon after its fault
 _CHECK_TIMEOUT_S: Final = 10.0
 _BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
 
@@ -98,7 +99,8 @@ class HealthMonitor:
     async def repeat_checks(self) -> Never:
         """Run the checks until cancelled, also without a session."""
         while True:
-            await self._clock.sleep(_CHECK_INTERVAL_S)
+            has_problems = any(self._check_results.values())
+            await self._clock.sleep(_RECHECK_INTERVAL_S if has_problems else _CHECK_INTERVAL_S)
             await self._run_checks()
 
     async def _run_checks(self) -> None:

@@ -66,7 +66,7 @@ def test_closed_tunnel_port_is_one_finding_and_gets_no_tasks(swarm: Cluster, man
         assert f"cannot reach {victim.hostname} ({victim.address})" in doctor
         wait_for_problem(victim, f"{manager.hostname} ({manager.address})")
 
-        wait_until(lambda: "nodes.cut_off" in manager.log_file.read_text(), "the decision", 30)
+        wait_until(lambda: "nodes.cut_off" in manager.log.read_text(), "the decision", 30)
         spread = ("--replicas=3", "--replicas-max-per-node=1", "-p", "8081:80")
         create_service(manager, "api", *spread, *_SERVE)
         wait_for_problem(manager, "2 of 3 tasks run: no suitable node (max replicas")

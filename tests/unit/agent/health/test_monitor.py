@@ -84,7 +84,7 @@ async def test_check_is_repeated_and_its_failure_is_a_problem(node):
 
     node.monitor.add_check("the firewall", check)
     checks = asyncio.create_task(node.monitor.repeat_checks())
-    await node.pass_seconds(25)
+    await node.pass_seconds(15)
     checks.cancel()
 
     reasons = [[p.reason for p in report.problems] for report in node.manager.health_reports]

@@ -1,5 +1,6 @@
 """Tasks whose process or monitor a signal has stopped."""
 
+import asyncio
 import os
 import signal
 import subprocess
@@ -13,7 +14,7 @@ async def test_stopped_monitor_is_named_until_it_continues():
         pids = {"t1": int(monitor.stdout.readline()), "gone": 2**22 + 1}
         monitor.send_signal(signal.SIGSTOP)
         try:
-            os.waitid(os.P_PID, monitor.pid, os.WSTOPPED)
+            await asyncio.to_thread(os.waitid, os.P_PID, monitor.pid, os.WSTOPPED)
             (problem,) = await check_stopped_processes(lambda: pids)
         finally:
             monitor.send_signal(signal.SIGCONT)
