@@ -395,6 +395,21 @@ CORRECTIONS: Final = (
         "is a warning of `skep status`",
     ),
     _for_all_levels(
+        "a node that cannot reach a peer or a manager",
+        "passes `skep status`, `skep doctor` and `skep network doctor`",
+        "is an error of `skep doctor`, and for a peer of all three",
+    ),
+    _for_all_levels(
+        "a node whose tunnels are blocked",
+        "gets new tasks, and updates and drains onto it succeed",
+        "gets only the tasks that are bound to it, and updates and drains onto it wait",
+    ),
+    _for_all_levels(
+        "a wrong clock, a dropped published port, or a task that no node accepts",
+        "is not reported",
+        "is a warning of `skep status`, so `--strict` exits with 1",
+    ),
+    _for_all_levels(
         "a change of autolock or of a node's role",
         "returns when it is stored",
         "returns when it has taken effect",

@@ -34,14 +34,26 @@ async def inspect_cluster(
     indexes: TaskIndexCache,
 ) -> Overview:
     """Return the cluster's problems and changes. `is_stale`: no leader has confirmed the state."""
-    status = await get_cluster_status(manager)
+    failures: dict[str, str] = {}
+
+    async def explain_missing_leader() -> str:
+        with _record_failure("the other managers", failures):
+            return await explain_cut_off(manager)
+        return ""
+
+    if is_stale:  # both wait for the silent managers, and the user has already waited for a leader
+        status, cut_off = await asyncio.gather(
+            get_cluster_status(manager), explain_missing_leader()
+        )
+    else:
+        status = await get_cluster_status(manager)
+        cut_off = "" if status.HasQuorum else await explain_missing_leader()
     monitor, health = env.rollout_monitor(), env.health()
     policy = get_access_policy(env.store.view())
     providers = [] if policy is None else policy.Providers
-    failures: dict[str, str] = {}
-    has_leader = status.HasQuorum and not is_stale
     observed = Observations(
-        has_leader=has_leader,
+        has_leader=status.HasQuorum and not is_stale,
+        cut_off_message=cut_off,
         voters=[
             Voter(m.Hostname or m.NodeID, m.IsReachable, m.Address)
             for m in status.Members
@@ -58,9 +70,6 @@ async def inspect_cluster(
         or env.rights.get_stacks("inspect", "cluster") is UNRESTRICTED,
         failed_checks=failures,
     )
-    if not has_leader:
-        with _record_failure("the other managers", failures):
-            observed = replace(observed, cut_off_message=await explain_cut_off(manager))
     with _record_failure("autoscaling", failures):
         observed = replace(observed, autoscalers=list_autoscalers(env))
     with _record_failure("registry mirrors", failures):
