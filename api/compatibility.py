@@ -289,6 +289,11 @@ CORRECTIONS: Final = (
     VAULT_VALUES,
     VAULT_EXPIRY,
     _for_all_levels(
+        "a swarm's `ElectionTick` or `HeartbeatTick` above the default",
+        "is ignored",
+        "applies once all managers are upgraded",
+    ),
+    _for_all_levels(
         "an HTTPS certificate that clients cannot use",
         "replaces a working one",
         "is refused in place of a working one",

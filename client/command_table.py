@@ -154,6 +154,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("cluster", "", "show the managers, and back up their state"),
         Entry("cluster status", "client.commands.cluster:STATUS", "show the managers' Raft roles and replication progress"),
         Entry("cluster label", "client.commands.cluster:LABEL", "set labels of the cluster, such as skep.rebalance=auto"),
+        Entry("cluster update", "client.commands.cluster:UPDATE", "set the managers' election time-out and heartbeat interval"),
         Entry("cluster backup", "client.commands.backup:BACKUP", "write the cluster's whole state to a file"),
         Entry("cluster verify", "agent.cli.verify_command:COMMAND", "verify a backup by reading all of it"),
         Entry("cluster restore", "client.commands.backup:RESTORE", "create a cluster from a backup"),

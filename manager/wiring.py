@@ -232,13 +232,18 @@ def _wire(
     client = ManagerClient(open_channel)
     tls = TlsState(bootstrapped.identity, credentials, state, store, client.reset)
     storage = InstrumentedStorage(raft_log.storage, metrics.observe_write)
+    create_transport = partial(
+        GrpcRaftTransport, raft_log.stored.raft_id, options.advertise, open_channel
+    )
     consensus: Consensus = Consensus(
         local_member=raft_log.local_member,
         log=storage,
         stored=raft_log.stored,
         transport=HeartbeatRepeater(
-            partial(GrpcRaftTransport, raft_log.stored.raft_id, options.advertise, open_channel),
+            create_transport(),
+            partial(create_transport, has_append_stream=False),
             lambda: consensus.leader_id,
+            lambda: consensus.heartbeat_interval_s,
         ),
         machine=store,
         clock=clock,

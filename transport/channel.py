@@ -22,6 +22,7 @@ from transport.core.messages import pack_message
 from transport.core.metadata import encode_request_headers, parse_error
 from transport.dial import dial
 from transport.methods import RpcMethod, find_methods
+from transport.tcp_info import SenderInfo, read_sender_info
 
 _CONNECT_TIMEOUT_S: Final = 5.0
 _RECONNECT_DELAY_S: Final = 0.2
@@ -101,6 +102,12 @@ class Channel:
             if http2.has_settings and not http2.is_going_away:
                 return self.connections[-1]
         return None
+
+    def read_sender_info(self) -> SenderInfo:
+        """Return the kernel's measurements of the connection; zeros if there is none."""
+        if not self.connections:
+            return SenderInfo(round_trip_s=0, delivered_bytes=0, has_backlog=False)
+        return read_sender_info(self.connections[-1].socket)
 
     async def connect(self, *, wait_for_ready: bool = False) -> _ClientConnection:
         """Return the connection for new calls; concurrent callers share an attempt to connect.

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import socket
 import ssl
 import time
 from abc import ABC, abstractmethod
@@ -21,6 +22,7 @@ from transport.tcp_info import (
     is_host_silent,
     measure_round_trip_s,
     measure_silence_s,
+    read_sender_info,
 )
 
 if TYPE_CHECKING:
@@ -33,6 +35,7 @@ _READ_TURN_S: Final = 0.002
 _UNSENT_LIMIT_BYTES: Final = 8 << 20
 # TCP doubles its wait after each loss, so this allows three losses in a row on a distant link.
 _PING_TIMEOUT_ROUND_TRIPS: Final = 20
+_KERNEL_UNSENT_BYTES: Final = 128 << 10
 STALL_TIMEOUT_S: Final = 20.0
 """How long a stalled event loop or a slow link may delay the answer to a ping."""
 
@@ -98,6 +101,13 @@ class Connection(ABC, Generic[CallT]):
     def unsent_bytes(self) -> int:
         """The size of the output that the socket has not taken."""
         return len(self._unsent) + self.http2.output_bytes
+
+    def limit_kernel_backlog(self) -> None:
+        """Keep the kernel from queueing megabytes, which could not be taken back on a slow link."""
+        if not self.is_closed:
+            self.socket.setsockopt(
+                socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _KERNEL_UNSENT_BYTES
+            )
 
     async def wait_writable(self) -> None:
         """Wait until output was sent, a window may have grown, or a call has ended."""
@@ -224,6 +234,9 @@ class Connection(ABC, Generic[CallT]):
         timeout_s = min(max(self.get_ping_timeout_s(), link_timeout_s), STALL_TIMEOUT_S)
         if waited_s < timeout_s:
             return timeout_s - waited_s
+        if read_sender_info(self.socket).has_backlog and measure_silence_s(self.socket) < timeout_s:
+            self._ping_sent_s = time.monotonic()  # the ping may still wait behind moving data
+            return timeout_s - measure_silence_s(self.socket)
         if waited_s >= STALL_TIMEOUT_S:
             return 0
         if self.http2.may_peer_stall and not is_host_silent(self.socket, timeout_s):

@@ -6,12 +6,36 @@ import fcntl
 import socket
 import struct
 import termios
-from typing import Final
+from typing import Final, NamedTuple
 
 # state, retransmits, probes, last_data_recv, last_ack_recv
 _TCP_INFO: Final = struct.Struct("=BxBB48xII")
 _ROUND_TRIP_US: Final = struct.Struct("=68xI")
+# unacked, rtt, rttvar, bytes_acked, notsent_bytes, min_rtt
+_SENDER_INFO: Final = struct.Struct("=24xI40xII44xQ16xII")
 _ESTABLISHED: Final = 1
+
+
+class SenderInfo(NamedTuple):
+    """The sending side of a connection.
+
+    has_backlog:  data waits for the network, and not for a peer that does not read.
+    """
+
+    round_trip_s: float
+    delivered_bytes: int
+    has_backlog: bool
+
+
+def read_sender_info(tcp_socket: socket.socket) -> SenderInfo:
+    """Return the kernel's measurements, which a busy process at either end does not distort."""
+    info = tcp_socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _SENDER_INFO.size)
+    in_flight, mean_us, deviation_us, delivered_bytes, unsent_bytes, min_us = _SENDER_INFO.unpack(
+        info.ljust(_SENDER_INFO.size, b"\0")
+    )
+    # The mean stays high long after one late packet, and the minimum misses a change for minutes.
+    round_trip_us = max(mean_us - deviation_us, min(min_us, mean_us))
+    return SenderInfo(round_trip_us / 1e6, delivered_bytes, in_flight > 0 and unsent_bytes > 0)
 
 
 def is_established(tcp_socket: socket.socket) -> bool:

@@ -33,10 +33,12 @@ _STILL_STARTING = "the manager is still starting; this machine may be too slow o
 class InitTimedOut(Unavailable):
     """The new swarm's manager or its node did not become ready."""
 
-    def __init__(self, timeout_s: float, reason: str, *, cannot_connect: bool) -> None:
-        advice = (
-            ", and check that this machine can connect to --listen-addr" if cannot_connect else ""
-        )
+    def __init__(self, timeout_s: float, reason: str) -> None:
+        advice = ""
+        if "no answer" in reason or "Deadline Exceeded" in reason:
+            advice = "; this machine may be too slow or too busy, or its firewall drops the packets"
+        elif "failed to connect" in reason:
+            advice = ", and check that this machine can connect to --listen-addr"
         super().__init__(
             f"the swarm was not ready after {timeout_s:g} s ({reason}): "
             f"see the daemon's log{advice}"
@@ -132,8 +134,7 @@ async def _wait_ready(env: SwarmEnv, node: SwarmNode, session_timeout_s: float) 
     except TimeoutError as error:
         is_serving = node.status.manager is ManagerPhase.SERVING
         reason = node.not_ready_reason if is_serving else node.status.error or _STILL_STARTING
-        cannot_connect = is_serving and bool(node.error_message)
-        raise InitTimedOut(timeout_s, reason, cannot_connect=cannot_connect) from error
+        raise InitTimedOut(timeout_s, reason) from error
 
 
 async def _force_new_cluster(env: SwarmEnv, current_node: SwarmNode, state: SavedNodeState) -> str:

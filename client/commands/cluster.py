@@ -1,4 +1,4 @@
-"""`skep cluster status` and `skep cluster label`."""
+"""`skep cluster status`, `label` and `update`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ import argparse
 from collections.abc import Sequence
 from typing import Any
 
-from api.errors import InvalidArgument
+from api.errors import Conflict, InvalidArgument
+from api.raft_timing import TIMING_SCHEMA, list_tick_violations
 from client.command import Command
 from client.connection.api_client import connect
 from client.exit_codes import ExitCode
@@ -66,6 +67,43 @@ def _set_labels(args: argparse.Namespace) -> int:
     return ExitCode.OK
 
 
+def _add_update_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--election-tick",
+        type=int,
+        metavar="N",
+        help="the election time-out, in ticks of 70 ms: from 10 (the swarm's default) to 1000",
+    )
+    parser.add_argument(
+        "--heartbeat-tick",
+        type=int,
+        metavar="N",
+        help="the time between the leader's heartbeats, in ticks of 100 ms: from 1 (the swarm's "
+        "default) to 10, and at most a fifth of the election ticks",
+    )
+
+
+def _update_ticks(args: argparse.Namespace) -> int:
+    given = {"ElectionTick": args.election_tick, "HeartbeatTick": args.heartbeat_tick}
+    ticks = {name: value for name, value in given.items() if value is not None}
+    if not ticks:
+        raise InvalidArgument("nothing to update: give --election-tick or --heartbeat-tick")
+    api = connect(args)
+    swarm = api.get("/swarm", dict[str, Any])
+    raft = {**swarm["Spec"]["Raft"], **ticks}
+    # The API would take 0 as "unchanged".
+    for name, _, rule in list_tick_violations(*(raft[name] or -1 for name in given)):
+        raise InvalidArgument(f"{name} cannot be {raft[name]}: {rule}")
+    if api.get("/cluster/status", dict[str, Any]).get("Schema", 0) < TIMING_SCHEMA:
+        raise Conflict(
+            "Raft's ticks need a newer version of Skep on all managers: upgrade the managers that "
+            "run an older version first (docker node ls shows their versions)"
+        )
+    query = {"version": swarm["Version"]["Index"]}
+    api.call("POST", "/swarm/update", query=query, body={**swarm["Spec"], "Raft": raft})
+    return ExitCode.OK
+
+
 STATUS = Command(
     description="List the managers with their Raft roles, their versions, and how many log entries "
     "each lags behind the leader.",
@@ -78,4 +116,11 @@ LABEL = Command(
     examples=("skep cluster label skep.rebalance=auto",),
     add_arguments=_add_label_arguments,
     run=_set_labels,
+)
+UPDATE = Command(
+    description="Set Raft's timing, for which `docker swarm update` has no flags. A longer "
+    "election time-out keeps the leader on a poor link, and delays the failover from a dead one.",
+    examples=("skep cluster update --election-tick 50",),
+    add_arguments=_add_update_arguments,
+    run=_update_ticks,
 )

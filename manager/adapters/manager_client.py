@@ -80,6 +80,9 @@ class ManagerClient:
             auto_unlock_error=response.auto_unlock_error,
             lag_s=response.lag_s,
             is_overloaded=response.is_overloaded,
+            leader_round_trip_s=response.leader_round_trip_s,
+            saturated_peers=tuple(response.saturated_peers),
+            deposition_ages_s=tuple(response.deposition_ages_s),
         )
 
     async def members(self, address: str) -> Sequence[RaftMember]:

@@ -1,20 +1,23 @@
-"""The queue of outgoing Raft messages for one peer, and the gRPC stream that sends them."""
+"""A queue of outgoing Raft messages for one peer, and the gRPC stream that sends them."""
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
+from contextlib import AbstractAsyncContextManager
 from typing import NoReturn
 
 from manager.core.raft.messages import Message
 from manager.rpc.raft_wire import size_of, to_wire
+from process.progress_timeout import timeout_without_progress
 from protos.skep.v1.raft_pb2 import Greeting, StepRequest
-from transport.channel import ClientCall, Stub
+from transport.channel import Channel, ClientCall, Stub
 
 _MAX_QUEUE_BYTES = 16 << 20
 _MAX_QUEUE_MESSAGES = 4096
-_MAX_REQUEST_BYTES = 1 << 20  # a soft limit: the last message of a request may exceed it
-_WRITE_TIMEOUT_S = 3.0
+_MAX_REQUEST_BYTES = 256 << 10  # a soft limit: the last message of a request may exceed it
+_GREETING_TIMEOUT_S = 3.0
+_STALL_TIMEOUT_S = 10.0
 
 
 class StreamEnded(Exception):
@@ -59,9 +62,13 @@ class Outbox:
 
     def clear(self) -> None:
         """Drop all messages: after a reconnection they would be outdated."""
+        self.drop_messages()
+        self._changed.clear()
+
+    def drop_messages(self) -> None:
+        """Drop the queued messages of a stream that continues."""
         self._messages.clear()
         self._bytes = 0
-        self._changed.clear()
 
     def set_address(self, address: str) -> None:
         """Change the peer's address, which makes the current stream reconnect."""
@@ -78,39 +85,49 @@ class Outbox:
         self._changed.clear()
 
 
-async def stream_messages(outbox: Outbox, stub: Stub, greeting: Greeting) -> NoReturn:
+async def stream_messages(outbox: Outbox, channel: Channel, greeting: Greeting) -> NoReturn:
     """Send a greeting with this member's address, then queued messages until the stream ends.
 
     Errors:  the stream's SkepError, StreamEnded, TimeoutError. Messages already taken
              from the queue are lost.
     """
     address = outbox.address
-    call = stub.Step()
+    call = Stub(channel, "skep.v1.Raft").Step()
     call.add_done_callback(lambda _: outbox.wake())
     try:
-        request = StepRequest(greeting=greeting)
+        await write_request(channel, call, StepRequest(greeting=greeting), _GREETING_TIMEOUT_S)
+        call.connection.limit_kernel_backlog()
         while True:
-            if call.done():
-                await call
-                raise StreamEnded("the peer closed the stream")
-            await write_request(call, request, _WRITE_TIMEOUT_S)
             while not (messages := outbox.take()) and not call.done():
                 outbox.idle_call = call
                 await outbox.wait_changed()
                 if outbox.address != address:
                     raise StreamEnded("the peer's address has changed")
+            if call.done():
+                await call
+                raise StreamEnded("the peer closed the stream")
             request = StepRequest(messages=[to_wire(message) for message in messages])
+            await write_request(channel, call, request, _STALL_TIMEOUT_S)
     finally:
         outbox.idle_call = None
         call.cancel()
 
 
-async def write_request(call: ClientCall, request: object, timeout_s: float) -> None:
-    """Write one request to a stream.
+def timeout_without_delivery(
+    channel: Channel, period_s: float
+) -> AbstractAsyncContextManager[None]:
+    """Return a time-out that expires when the peer has received next to nothing for a period."""
+    return timeout_without_progress(period_s, lambda: channel.read_sender_info().delivered_bytes)
+
+
+async def write_request(
+    channel: Channel, call: ClientCall, request: object, timeout_s: float
+) -> None:
+    """Write one request to a stream, for as long as the peer receives data.
 
     Errors:  the stream's SkepError; StreamEnded if it was closed normally; TimeoutError.
     """
-    async with asyncio.timeout(timeout_s):
+    async with timeout_without_delivery(channel, timeout_s):
         await call.write(request)
     if call.done():
         raise StreamEnded("the peer closed the stream")

@@ -1,4 +1,9 @@
-"""Raft transport over gRPC: one stream per member, and separate calls for snapshots."""
+"""Raft transport over gRPC: two connections to each member, and another for each snapshot.
+
+Appends have a connection of their own, so that heartbeats, votes and replies never wait behind
+large entries. The two fail and reconnect together: heartbeats alone would keep a leader in office
+that cannot replicate. A receiver of any release accepts several streams from one member.
+"""
 
 from __future__ import annotations
 
@@ -10,12 +15,19 @@ from collections.abc import AsyncIterator, Callable, Mapping
 import structlog
 
 from api.errors import SkepError
-from manager.adapters.raft_stream import Outbox, StreamEnded, stream_messages, write_request
-from manager.core.raft.messages import Message
+from manager.adapters.raft_stream import (
+    Outbox,
+    StreamEnded,
+    stream_messages,
+    timeout_without_delivery,
+    write_request,
+)
+from manager.core.raft.messages import Message, MessageKind
 from manager.ports.raft_storage import LogDamaged
-from manager.ports.transport import MemberRemoved, SnapshotNotSent, TransportEvents
+from manager.ports.transport import LinkSample, MemberRemoved, SnapshotNotSent, TransportEvents
 from manager.rpc.raft_wire import to_wire
 from process.backoff import Backoff
+from process.tasks import wait_first
 from protos.skep.v1.raft_pb2 import Greeting, SnapshotChunk
 from transport.channel import Channel, Stub
 
@@ -29,22 +41,57 @@ _CHUNK_TIMEOUT_S = 15.0
 _STORE_TIMEOUT_S = 60.0
 
 
-class GrpcRaftTransport:
-    """Implements `RaftTransport`. Each new connection uses the current credentials."""
+class _Peer:
+    """The queues to one member, and their present channels."""
 
-    def __init__(self, raft_id: int, address: str, open_channel: OpenChannel) -> None:
+    def __init__(self, raft_id: int, address: str, *, has_append_stream: bool) -> None:
+        self.raft_id = raft_id
+        self.control = Outbox(raft_id, address)
+        self.appends = Outbox(raft_id, address) if has_append_stream else self.control
+        self.outboxes = (self.control, self.appends) if has_append_stream else (self.control,)
+        self.channels: list[Channel] = []  # in the order of `outboxes`
+        self.snapshot_channels: set[Channel] = set()
+        self._round_trip_s = 0.0
+
+    @property
+    def address(self) -> str:
+        return self.control.address
+
+    def sample_link(self) -> LinkSample:
+        infos = [channel.read_sender_info() for channel in self.channels]
+        if infos and infos[0].round_trip_s:
+            self._round_trip_s = infos[0].round_trip_s
+        infos += [channel.read_sender_info() for channel in self.snapshot_channels]
+        return LinkSample(self._round_trip_s, any(info.has_backlog for info in infos[1:]))
+
+
+class GrpcRaftTransport:
+    """Implements `RaftTransport`. Each new connection uses the current credentials.
+
+    has_append_stream:  False saves a connection to each member, if no entries will be sent.
+    """
+
+    def __init__(
+        self,
+        raft_id: int,
+        address: str,
+        open_channel: OpenChannel,
+        *,
+        has_append_stream: bool = True,
+    ) -> None:
+        self._has_append_stream = has_append_stream
         self._raft_id = raft_id
         self._address = address
         self._open_channel = open_channel
-        self._outboxes: dict[int, Outbox] = {}
+        self._peers: dict[int, _Peer] = {}
         self._senders: dict[int, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
         self._events: TransportEvents | None = None
 
     def set_addresses(self, addresses: Mapping[int, str]) -> None:
         """Replace all peer addresses, and stop sending to peers that are not in `addresses`."""
-        for raft_id in set(self._outboxes) - set(addresses):
-            del self._outboxes[raft_id]
+        for raft_id in set(self._peers) - set(addresses):
+            del self._peers[raft_id]
             if sender_task := self._senders.pop(raft_id, None):
                 sender_task.cancel()
         for raft_id, address in addresses.items():
@@ -54,27 +101,43 @@ class GrpcRaftTransport:
         """Set the address of one member."""
         if raft_id == self._raft_id:
             return
-        outbox = self._outboxes.get(raft_id)
-        if outbox is None:
-            outbox = self._outboxes[raft_id] = Outbox(raft_id, address)
-            self._start_sender(outbox)
-        elif outbox.address != address:
-            outbox.set_address(address)
+        peer = self._peers.get(raft_id)
+        if peer is None:
+            peer = _Peer(raft_id, address, has_append_stream=self._has_append_stream)
+            self._peers[raft_id] = peer
+            self._start_sender(peer)
+        elif peer.address != address:
+            for outbox in peer.outboxes:
+                outbox.set_address(address)
 
     def send(self, message: Message) -> None:
         """Enqueue a message. If the peer is unknown or its queue is full, report it unreachable."""
-        outbox = self._outboxes.get(message.to)
-        if (outbox is None or not outbox.put(message)) and self._events:
+        if peer := self._peers.get(message.to):
+            outbox = peer.appends if message.kind is MessageKind.APPEND else peer.control
+            if outbox.put(message):
+                return
+        if self._events:
             self._events.on_unreachable(message.to)
+
+    def drop_appends(self) -> None:
+        """Drop the appends that are still queued."""
+        for peer in self._peers.values():
+            if peer.appends is not peer.control:
+                peer.appends.drop_messages()
+
+    def sample_links(self) -> Mapping[int, LinkSample]:
+        """Return the state of the link to each member."""
+        return {raft_id: peer.sample_link() for raft_id, peer in self._peers.items()}
 
     async def send_snapshot(self, message: Message, chunks: AsyncIterator[bytes]) -> None:
         """Send a snapshot over its own connection."""
-        outbox = self._outboxes.get(message.to)
-        if outbox is None:
+        peer = self._peers.get(message.to)
+        if peer is None:
             raise SnapshotNotSent(f"raft member {message.to} has no address")
-        channel = self._open_channel(outbox.address)
+        channel = self._open_channel(peer.address)
+        peer.snapshot_channels.add(channel)
         try:
-            await self._stream_snapshot(Stub(channel, "skep.v1.Raft"), message, chunks)
+            await self._stream_snapshot(channel, message, chunks)
         except LogDamaged:  # from `chunks`: this member must stop, since no retry can succeed
             raise
         except SkepError as error:
@@ -82,6 +145,7 @@ class GrpcRaftTransport:
         except (TimeoutError, StreamEnded) as error:
             raise SnapshotNotSent(f"raft member {message.to} takes too long") from error
         finally:
+            peer.snapshot_channels.remove(channel)
             await channel.close()
 
     async def run(self, events: TransportEvents) -> None:
@@ -90,19 +154,19 @@ class GrpcRaftTransport:
         try:
             async with asyncio.TaskGroup() as group:
                 self._group = group
-                for outbox in self._outboxes.values():
-                    self._start_sender(outbox)
+                for peer in self._peers.values():
+                    self._start_sender(peer)
                 await asyncio.Event().wait()
         finally:
             self._group = None
 
-    def _start_sender(self, outbox: Outbox) -> None:
+    def _start_sender(self, peer: _Peer) -> None:
         if self._group is not None:
-            coroutine = self._run_sender(outbox)
-            name = f"raft.peer.{outbox.raft_id:x}"
-            self._senders[outbox.raft_id] = self._group.create_task(coroutine, name=name)
+            coroutine = self._run_sender(peer)
+            name = f"raft.peer.{peer.raft_id:x}"
+            self._senders[peer.raft_id] = self._group.create_task(coroutine, name=name)
 
-    async def _run_sender(self, outbox: Outbox) -> None:
+    async def _run_sender(self, peer: _Peer) -> None:
         """Stream messages to one peer, and reconnect with back-off when there are more to send.
 
         The first message is a greeting with this member's address. A learner that restarts at a new
@@ -111,50 +175,55 @@ class GrpcRaftTransport:
         failures, has_greeted = 0, False
         while True:
             if has_greeted:
-                await outbox.wait_changed()
-            address, channel = outbox.address, self._open_channel(outbox.address)
-            started_s = time.monotonic()
+                await wait_first(*(outbox.wait_changed() for outbox in peer.outboxes))
+            address, started_s = peer.address, time.monotonic()
+            peer.channels = [self._open_channel(address) for _ in peer.outboxes]
+            greeting = self._build_greeting(peer.raft_id)
             try:
-                await stream_messages(
-                    outbox, Stub(channel, "skep.v1.Raft"), self._build_greeting(outbox.raft_id)
+                await wait_first(
+                    *(
+                        stream_messages(outbox, channel, greeting)
+                        for outbox, channel in zip(peer.outboxes, peer.channels, strict=True)
+                    )
                 )
             except (SkepError, StreamEnded, TimeoutError) as error:
                 # A stream that ends immediately may have been refused, so it counts as a failure.
                 was_stable = time.monotonic() - started_s > _STABLE_AFTER_S
                 has_greeted = has_greeted or was_stable
                 failures = 1 if was_stable else failures + 1
-                self._on_stream_lost(outbox, address, error, failures)
+                self._on_stream_lost(peer, address, error, failures)
             finally:
-                await channel.close()
+                for channel in peer.channels:
+                    await channel.close()
             await asyncio.sleep(_BACKOFF.delay_s(failures, random.random()))  # noqa: S311 - only jitter
 
-    def _on_stream_lost(
-        self, outbox: Outbox, address: str, error: Exception, failures: int
-    ) -> None:
+    def _on_stream_lost(self, peer: _Peer, address: str, error: Exception, failures: int) -> None:
         if failures == 1:
-            log.info("raft.peer_lost", peer=outbox.raft_id, address=address, reason=str(error))
-        outbox.clear()
+            log.info("raft.peer_lost", peer=peer.raft_id, address=address, reason=str(error))
+        for outbox in peer.outboxes:
+            outbox.clear()
         assert self._events is not None
-        self._events.on_unreachable(outbox.raft_id)
+        self._events.on_unreachable(peer.raft_id)
         if isinstance(error, MemberRemoved):
             self._events.on_removed()
 
     async def _stream_snapshot(
-        self, stub: Stub, message: Message, chunks: AsyncIterator[bytes]
+        self, channel: Channel, message: Message, chunks: AsyncIterator[bytes]
     ) -> None:
-        call = stub.SendSnapshot()
+        call = Stub(channel, "skep.v1.Raft").SendSnapshot()
         try:
             greeting = self._build_greeting(message.to)
             first = SnapshotChunk(greeting=greeting, message=to_wire(message))
-            await write_request(call, first, _CHUNK_TIMEOUT_S)
+            await write_request(channel, call, first, _CHUNK_TIMEOUT_S)
+            call.connection.limit_kernel_backlog()
             count = 0
             async for chunk in chunks:
-                await write_request(call, SnapshotChunk(piece=chunk), _CHUNK_TIMEOUT_S)
+                await write_request(channel, call, SnapshotChunk(piece=chunk), _CHUNK_TIMEOUT_S)
                 count += 1
             # The final message carries only the chunk count, so that truncation is detected.
-            await write_request(call, SnapshotChunk(pieces=count), _CHUNK_TIMEOUT_S)
+            await write_request(channel, call, SnapshotChunk(pieces=count), _CHUNK_TIMEOUT_S)
             await call.done_writing()
-            async with asyncio.timeout(_STORE_TIMEOUT_S):
+            async with timeout_without_delivery(channel, _STORE_TIMEOUT_S):
                 await call
         finally:
             call.cancel()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from api.errors import SkepError
@@ -20,6 +20,9 @@ class ManagerReport(Struct, frozen=True, kw_only=True):
     Schema:  the newest schema of the cluster's state that this manager can read.
     AutoUnlockError:  why this manager might not unlock itself after its next restart.
     LagSeconds:  how long work waits at this manager.
+    RoundTripSeconds:  between this manager and the leader.
+    IsLinkSaturated:  changes wait for the leader's link to this manager.
+    DeposedSecondsAgo:  the last times that this manager lost leadership without handing it over.
     """
 
     NodeID: str
@@ -38,6 +41,9 @@ class ManagerReport(Struct, frozen=True, kw_only=True):
     AutoUnlockError: str = ""
     LagSeconds: float = 0.0
     IsOverloaded: bool = False
+    RoundTripSeconds: float = 0.0
+    IsLinkSaturated: bool = False
+    DeposedSecondsAgo: list[float] = field(default_factory=list)
     Error: str = ""
 
 
@@ -71,6 +77,12 @@ async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
         for member, status in zip(members, statuses, strict=True)
         if not member.is_learner
     ]
+    saturated_peers = {
+        peer
+        for status in statuses
+        if isinstance(status, RaftMemberStatus)
+        for peer in status.saturated_peers
+    }
     return ClusterStatus(
         ClusterID=next((cluster.id for cluster in env.store.view().clusters), ""),
         NodeID=local.node_id,
@@ -79,7 +91,7 @@ async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
         HasQuorum=bool(leader_id) and sum(voter_reachability) > len(voter_reachability) // 2,
         Schema=env.store.view().schema,
         Members=[
-            _build_report(env, member, status, max_commit_index, leader_id)
+            _build_report(env, member, status, max_commit_index, leader_id, saturated_peers)
             for member, status in zip(members, statuses, strict=True)
         ],
     )
@@ -102,6 +114,7 @@ def _build_report(
     status: RaftMemberStatus | SkepError,
     max_commit_index: int,
     leader_id: str,
+    saturated_peers: set[int],
 ) -> ManagerReport:
     node = env.store.view().nodes.get(member.node_id)
     report = ManagerReport(
@@ -126,4 +139,7 @@ def _build_report(
         AutoUnlockError=status.auto_unlock_error,
         LagSeconds=round(status.lag_s, 3),
         IsOverloaded=status.is_overloaded,
+        RoundTripSeconds=round(status.leader_round_trip_s, 4),
+        IsLinkSaturated=member.raft_id in saturated_peers,
+        DeposedSecondsAgo=[round(age_s, 1) for age_s in status.deposition_ages_s],
     )

@@ -48,6 +48,8 @@ class ReadBarriers:
         self._request_read_index = request_read_index
         self._retry_s = retry_s
         self._timeout_s = timeout_s
+        self.extension_s = 0.0
+        """How much longer than `timeout_s` a reader waits for a leader."""
         self._sequence = itertools.count(1)
         self._queued: list[_Waiter] = []
         self._in_flight: list[tuple[int, _Waiter]] = []  # each with the number of its first round
@@ -83,7 +85,8 @@ class ReadBarriers:
                 timer = loop.call_later(delay_s, check, checks_left - 1)
 
         # A timer that fails the waiter costs a third of `asyncio.wait`.
-        timer = loop.call_later(self._timeout_s, check, (_MAX_TIMEOUTS - 1) * _CHECKS_PER_TIMEOUT)
+        checks = (_MAX_TIMEOUTS - 1) * _CHECKS_PER_TIMEOUT
+        timer = loop.call_later(self._timeout_s + self.extension_s, check, checks)
         try:
             await waiter
         finally:

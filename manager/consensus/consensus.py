@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 
 import structlog
 
@@ -13,6 +13,7 @@ from manager.consensus.barriers import ReadBarriers
 from manager.consensus.driver import RaftDriver
 from manager.consensus.inbound import PeerReceiver
 from manager.consensus.leadership import LeaderState, LeaderTracker
+from manager.consensus.link_history import LinkHistory
 from manager.consensus.log_cache import LogCache
 from manager.consensus.member_table import MemberAddress, MemberTable, decode_member_table
 from manager.consensus.membership import MembershipManager
@@ -20,6 +21,7 @@ from manager.consensus.proposals import PendingProposals
 from manager.consensus.settings import ConsensusSettings
 from manager.consensus.snapshots import SnapshotManager
 from manager.consensus.status import ConsensusStatus
+from manager.consensus.timing import compute_timing
 from manager.consensus.writer import LogWriter
 from manager.core.raft.config import MemberConfig
 from manager.core.raft.errors import ProposalDropped
@@ -30,13 +32,14 @@ from manager.core.raft.status import RaftRole
 from manager.ports.outcomes import NotDone, NotLeader
 from manager.ports.raft_storage import RaftStorage, StoredLog, StoredSnapshot
 from manager.ports.state_machine import StateMachine
-from manager.ports.transport import RaftTransport, SnapshotNotSent
+from manager.ports.transport import LinkSample, RaftTransport, SnapshotNotSent
 from process.clock import Clock
 from process.error_groups import unwrap_group
 
 log = structlog.get_logger(__name__)
 
 _READ_PREFIX_RANGE = 1 << 63
+_LINK_SAMPLE_S = 0.25
 
 
 class Consensus:
@@ -66,6 +69,11 @@ class Consensus:
         self._clock = clock
         self._cache = LogCache(stored)
         self._raft = Raft(_build_raft_config(stored.raft_id, random_below, settings), self._cache)
+        self._spec_ticks = (0, 0)
+        self._timing = compute_timing(settings)
+        self._links: Mapping[int, LinkSample] = {}
+        self._link_history = LinkHistory()
+        self._snapshot_senders: set[asyncio.Task[None]] = set()
         self._appends = AppendBatcher(transport.send, self._raft.is_spare)
         self._proposals = PendingProposals()
         self._leadership = LeaderTracker()
@@ -140,6 +148,8 @@ class Consensus:
             inbound=self._inbound,
             member_table=lambda: self._applier.member_table,
             wake=self._driver.wake,
+            count_bytes_after=self._count_bytes_after,
+            get_election_timeout_s=lambda: self._timing.election_ticks * self._settings.tick_s,
             clock=self._clock,
             settings=self._settings,
         )
@@ -230,6 +240,20 @@ class Consensus:
         """Address of the leader; None when no leader is known."""
         return self._inbound.address(self._leadership.state.leader)
 
+    @property
+    def election_extension_s(self) -> float:
+        """How much longer than by default an election may take to begin."""
+        return self._timing.extension_s
+
+    @property
+    def heartbeat_interval_s(self) -> float:
+        """The time between a leader's heartbeats. Any thread may read it."""
+        return self._timing.heartbeat_ticks * self._settings.tick_s
+
+    def count_slowly_received_bytes(self) -> int:
+        """Return a count that grows while large entries or a snapshot arrive on a slow link."""
+        return self._inbound.slowly_received_bytes
+
     def watch_leader(self) -> AsyncIterator[LeaderState]:
         """Yield the current leader state, then each change."""
         return self._leadership.changes()
@@ -242,12 +266,16 @@ class Consensus:
 
     def status(self) -> ConsensusStatus:
         """Return this member's view of itself and the others."""
+        leader_link = self._links.get(self.leader_id)
         return ConsensusStatus(
             raft_id=self._raft_id,
             raft=self._raft.status(),
             leader_state=self._leadership.state,
             members=tuple(self.membership.list_local()),
             snapshot_index=self._snapshots.current.meta.index,
+            leader_round_trip_s=leader_link.round_trip_s if leader_link else 0.0,
+            saturated_peers=self._link_history.list_saturated_peers(),
+            deposition_ages_s=self._link_history.list_deposition_ages_s(self._clock.now_s()),
         )
 
     @property
@@ -266,6 +294,13 @@ class Consensus:
         """
         self._snapshots.set_retention(snapshot_entries, trailing_entries)
 
+    def set_ticks(self, *, election_tick: int, heartbeat_tick: int) -> None:
+        """Apply the `ElectionTick` and `HeartbeatTick` of the swarm's spec."""
+        self._spec_ticks, previous = (election_tick, heartbeat_tick), self._timing
+        self._update_timing()
+        if self._timing != previous:
+            self.store_commit_index()  # a restart needs the ticks before there is a leader
+
     async def reseal(self) -> None:
         """Re-encrypt the log with the newest data key; older keys are not needed afterwards."""
         await self._storage.reseal()
@@ -274,6 +309,8 @@ class Consensus:
 
     def on_unreachable(self, raft_id: int) -> None:
         """Report to the Raft core that messages to a member were lost."""
+        if raft_id == self.leader_id and self._timing.extension_s:
+            return  # connections break on a poor link, so this is no reason to campaign early
         self._raft.report_unreachable(raft_id)
         self._driver.wake()
 
@@ -298,13 +335,35 @@ class Consensus:
 
     async def _run_ticker(self) -> None:
         """Tick the Raft core periodically; ticks missed during a process stall are skipped."""
+        next_sample_s = 0.0
         while True:
             await self._clock.sleep(self._settings.tick_s)
             now_s = self._clock.now_s()
+            if now_s >= next_sample_s:
+                next_sample_s = now_s + _LINK_SAMPLE_S
+                self._links = self._transport.sample_links()
+                self._link_history.record_links(self._links, now_s)
+                self._update_timing()
+            self._inbound.report_arriving_messages()
             if not self.removed.is_set():  # a removed member starts no elections
                 self._driver.tick()
             self._proposals.tick(now_s)
             self._barriers.tick(now_s)
+
+    def _update_timing(self) -> None:
+        """Fit the timers to the link to the leader; in any other role, to the longest link."""
+        leader_link = self._links.get(self.leader_id)
+        links = [leader_link] if leader_link else self._links.values()
+        round_trips_s = [link.round_trip_s for link in links]
+        timing = compute_timing(self._settings, *self._spec_ticks, round_trips_s=round_trips_s)
+        if timing != self._timing:
+            self._timing = timing
+            self._raft.set_timing(timing.election_ticks, timing.heartbeat_ticks)
+            self._barriers.extension_s = timing.extension_s
+
+    def _count_bytes_after(self, index: int) -> int:
+        after = max(index, self._cache.first_index() - 1)
+        return self._cache.size_between(after, self._cache.last_index())
 
     async def _restore(self, snapshot: StoredSnapshot) -> None:
         chunks = [chunk async for chunk in self._snapshots.read_chunks(snapshot)]
@@ -337,7 +396,11 @@ class Consensus:
     def _send(self, message: Message) -> None:
         if message.kind is MessageKind.SNAPSHOT:
             if self._group is not None:
-                self._group.create_task(self._send_snapshot(message), name="raft.send_snapshot")
+                task = self._group.create_task(
+                    self._send_snapshot(message), name="raft.send_snapshot"
+                )
+                self._snapshot_senders.add(task)
+                task.add_done_callback(self._snapshot_senders.discard)
         else:
             self._appends.send(message)
 
@@ -359,12 +422,26 @@ class Consensus:
         if soft_state := ready.soft_state:
             term = self._raft.status().hard_state.term
             if self._leadership.on_role_change(term, soft_state.leader, soft_state.role):
-                self._proposals.on_leadership_lost(now_s + self._settings.outcome_timeout_s)
+                self._on_leadership_lost(now_s)
             if soft_state.role is RaftRole.LEADER:
                 self.membership.on_elected()
+            else:
+                self._stop_replicating()
             log.info("raft.role", role=soft_state.role.value, term=term, leader=soft_state.leader)
         if ready.read_states:
             self._barriers.on_read_states(ready.read_states, now_s)
+
+    def _on_leadership_lost(self, now_s: float) -> None:
+        timeout_s = self._settings.outcome_timeout_s + self._timing.extension_s
+        self._proposals.on_leadership_lost(now_s + timeout_s)
+        if not self.membership.is_transferring:
+            self._link_history.record_deposition(now_s)
+
+    def _stop_replicating(self) -> None:
+        """Drop a former leader's backlog: while it arrives, followers elect no other leader."""
+        self._transport.drop_appends()
+        while self._snapshot_senders:
+            self._snapshot_senders.pop().cancel()
 
     def _on_applied(self, last_applied: SnapshotMeta, total_bytes: int) -> None:
         self._leadership.on_applied(last_applied.term)
@@ -402,6 +479,7 @@ def _build_raft_config(
         random_below=random_below,
         election_ticks=settings.election_ticks,
         heartbeat_ticks=settings.heartbeat_ticks,
+        max_probe_bytes=settings.max_probe_bytes,
         max_inflight_bytes=settings.max_inflight_bytes,
         max_uncommitted_bytes=settings.max_uncommitted_bytes,
         max_entry_bytes=settings.max_entry_bytes,

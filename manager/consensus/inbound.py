@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
 
 import structlog
 
@@ -21,6 +23,13 @@ log = structlog.get_logger(__name__)
 _LEADER_AND_CANDIDATE_KINDS = frozenset(
     {MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.VOTE, MessageKind.PRE_VOTE}
 )
+
+
+@dataclass(eq=False, slots=True)
+class _Stream:
+    sender: int
+    count_unread_bytes: Callable[[], int]
+    unread_bytes: int = 0
 
 
 class PeerReceiver:
@@ -48,6 +57,9 @@ class PeerReceiver:
         self._staged: StoredSnapshot | None = None
         self._is_receiving = False
         self._is_deactivated = False
+        self._streams: set[_Stream] = set()
+        self.slowly_received_bytes = 0
+        """A count that grows while messages arrive that take longer than a tick."""
 
     def deactivate(self) -> None:
         """Stop participating: another member reported that this one was removed.
@@ -73,6 +85,25 @@ class PeerReceiver:
         if address and sender != self._raft_id and self.address(sender) != address:
             self._announced_addresses[sender] = address
             self._transport.set_address(sender, address)
+
+    @contextmanager
+    def watch_stream(self, sender: int, count_unread_bytes: Callable[[], int]) -> Iterator[None]:
+        """Count the parts of an accepted stream's messages as contact, while the block runs."""
+        stream = _Stream(sender, count_unread_bytes)
+        self._streams.add(stream)
+        try:
+            yield
+        finally:
+            self._streams.remove(stream)
+
+    def report_arriving_messages(self) -> None:
+        """Tell Raft of each peer from which more of a message has arrived since the last call."""
+        for stream in self._streams:
+            previous_bytes, stream.unread_bytes = stream.unread_bytes, stream.count_unread_bytes()
+            if stream.unread_bytes not in {0, previous_bytes} and not self._is_deactivated:
+                self.slowly_received_bytes += max(stream.unread_bytes - previous_bytes, 0)
+                self._last_contact_s[stream.sender] = self._clock.now_s()
+                self._raft.report_contact(stream.sender)
 
     def receive(self, sender: int, messages: Sequence[Message]) -> None:
         """Pass an accepted stream's messages to Raft. Errors: MemberRemoved, InvalidArgument."""

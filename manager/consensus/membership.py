@@ -42,6 +42,8 @@ class MembershipManager:
         inbound: PeerReceiver,
         member_table: Callable[[], MemberTable],
         wake: Callable[[], None],
+        count_bytes_after: Callable[[int], int],
+        get_election_timeout_s: Callable[[], float],
         clock: Clock,
         settings: ConsensusSettings,
     ) -> None:
@@ -53,14 +55,22 @@ class MembershipManager:
         self._inbound = inbound
         self._member_table = member_table
         self._wake = wake
+        self._count_bytes_after = count_bytes_after
+        self._get_election_timeout_s = get_election_timeout_s
         self._clock = clock
         self._settings = settings
         self._conf_change_lock = asyncio.Lock()
         self._elected_s = 0.0
+        self._transfer_end_s = float("-inf")
 
     def on_elected(self) -> None:
         """Record the election time: until peers respond, their reachability is unknown."""
         self._elected_s = self._clock.now_s()
+
+    @property
+    def is_transferring(self) -> bool:
+        """Whether a loss of leadership now is one that this member has asked for."""
+        return self._clock.now_s() < self._transfer_end_s
 
     @property
     def removed(self) -> frozenset[int]:
@@ -140,6 +150,7 @@ class MembershipManager:
         if not candidates:
             raise Unavailable("no other manager can lead")
         _, transferee = max(candidates)
+        self._transfer_end_s = self._clock.now_s() + self._contact_timeout_s
         self._raft.transfer_leader(transferee)
         self._wake()
         try:
@@ -181,6 +192,7 @@ class MembershipManager:
         return (
             peer.state is ProgressState.REPLICATE
             and peer.match + self._settings.promote_lag >= last_index
+            and self._count_bytes_after(peer.match) <= self._settings.promote_lag_bytes
             and self._is_reachable(raft_id)
         )
 
@@ -236,4 +248,4 @@ class MembershipManager:
     @property
     def _contact_timeout_s(self) -> float:
         """Time without a message after which a member counts as unreachable."""
-        return 2 * self._settings.election_ticks * self._settings.tick_s
+        return 2 * self._get_election_timeout_s()

@@ -14,6 +14,9 @@ class ConsensusStatus:
     """One member's view: the Raft core's status, the leader, and the members.
 
     snapshot_index:  the last entry that the newest snapshot contains.
+    leader_round_trip_s:  0 on the leader, and without one.
+    saturated_peers:      the members whose links are too slow for this member's entries.
+    deposition_ages_s:    the time since each loss of leadership that was no transfer.
     """
 
     raft_id: int
@@ -21,6 +24,9 @@ class ConsensusStatus:
     leader_state: LeaderState
     members: tuple[RaftMember, ...]
     snapshot_index: int
+    leader_round_trip_s: float = 0.0
+    saturated_peers: tuple[int, ...] = ()
+    deposition_ages_s: tuple[float, ...] = ()
 
     @property
     def term(self) -> int:

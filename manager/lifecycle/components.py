@@ -35,7 +35,7 @@ from manager.startup.gc_tuning import collect_after_terms
 from manager.startup.join import join_cluster
 from manager.startup.options import ManagerOptions
 from manager.startup.state_directory import StateDirectory
-from manager.store.log_retention import watch_raft_config
+from manager.store.raft_config import watch_raft_config
 from manager.store.replicated_store import ReplicatedStore
 from process.clock import Clock
 from process.lazy_imports import lazy_imports

@@ -19,12 +19,12 @@ from typing import Final
 import uvloop
 
 from manager.core.raft.messages import Message, MessageKind
-from manager.ports.transport import RaftTransport, TransportEvents
+from manager.ports.transport import LinkSample, RaftTransport, TransportEvents
 from process.tasks import finish_in_thread, wait_first
 
-# Raft sends a heartbeat every 0.1 s, and a follower campaigns after 0.7 s without one.
+# By default, Raft sends a heartbeat every 0.1 s, and a follower campaigns after 0.7 s without one.
 _CHECK_INTERVAL_S: Final = 0.1
-_OVERDUE_S: Final = 0.15
+_OVERDUE_HEARTBEATS: Final = 1.5
 MAX_STALL_S: Final = 15.0
 """A manager whose event loop has stood still for this long is stuck, and should be replaced."""
 
@@ -32,17 +32,20 @@ MAX_STALL_S: Final = 15.0
 class HeartbeatRepeater:
     """Implements `RaftTransport` by wrapping one. The thread has a second one, on its own loop.
 
-    get_leader: returns the Raft id of the leader that this member knows. The thread calls it.
+    The thread calls the three functions. `get_leader` returns the Raft id of the known leader.
     """
 
     def __init__(
         self,
+        transport: RaftTransport,
         create_transport: Callable[[], RaftTransport],
         get_leader: Callable[[], int],
+        get_heartbeat_interval_s: Callable[[], float],
         now_s: Callable[[], float] = time.monotonic,
     ) -> None:
         self._create_transport = create_transport
-        self._transport = create_transport()
+        self._transport = transport
+        self._get_heartbeat_interval_s = get_heartbeat_interval_s
         self._get_leader = get_leader
         self._now_s = now_s
         # The thread reads these two, so they are replaced and never changed in place.
@@ -68,6 +71,14 @@ class HeartbeatRepeater:
             self._last_sent = {**self._last_sent, message.to: (message, self._now_s())}
             self._has_peers.set()
 
+    def drop_appends(self) -> None:
+        """Drop the appends that are still queued."""
+        self._transport.drop_appends()
+
+    def sample_links(self) -> Mapping[int, LinkSample]:
+        """Return the state of the link to each member."""
+        return self._transport.sample_links()
+
     async def send_snapshot(self, message: Message, chunks: AsyncIterator[bytes]) -> None:
         """Send a snapshot. Errors: SnapshotNotSent."""
         await self._transport.send_snapshot(message, chunks)
@@ -79,10 +90,11 @@ class HeartbeatRepeater:
     def list_overdue(self) -> list[Message]:
         """Return the messages to repeat now: those between this member and the current leader."""
         now_s, leader = self._now_s(), self._get_leader()
+        overdue_s = _OVERDUE_HEARTBEATS * self._get_heartbeat_interval_s()
         return [
             message
             for message, sent_s in self._last_sent.values()
-            if _OVERDUE_S < now_s - sent_s < MAX_STALL_S
+            if overdue_s < now_s - sent_s < MAX_STALL_S
             and leader == (message.sender if message.kind is MessageKind.HEARTBEAT else message.to)
         ]
 

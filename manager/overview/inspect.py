@@ -17,6 +17,7 @@ from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
 from manager.cluster.status import get_cluster_status
 from manager.overview.core.cluster import Voter
+from manager.overview.core.manager_links import ManagerLink
 from manager.overview.core.overview import Observations, build_overview
 from manager.relay.cut_off import explain_cut_off
 from manager.summaries.index_cache import TaskIndexCache
@@ -62,6 +63,12 @@ async def inspect_cluster(
         overload_lags_s={
             m.Hostname or m.NodeID: m.LagSeconds for m in status.Members if m.IsOverloaded
         },
+        manager_links=[
+            ManagerLink(
+                m.Hostname or m.NodeID, m.RoundTripSeconds, m.IsLinkSaturated, m.DeposedSecondsAgo
+            )
+            for m in status.Members
+        ],
         gateway_reports=None if monitor is None else dict(monitor.reports.latest),
         health_reports={} if health is None else dict(health.latest),
         audit_problems=audit_problems if env.rights is UNRESTRICTED else (),

@@ -42,6 +42,15 @@ class Leadership(Protocol):
         """The leader's address, `host:port`; None if unknown."""
         ...
 
+    @property
+    def election_extension_s(self) -> float:
+        """How much longer than by default an election may take to begin."""
+        ...
+
+    def count_slowly_received_bytes(self) -> int:
+        """Return a count that grows while the leader's entries arrive on a slow link."""
+        ...
+
     async def wait_leader_lost(self, address: str) -> None:
         """Wait until the manager at this address is known to have lost leadership."""
         ...

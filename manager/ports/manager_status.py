@@ -24,6 +24,9 @@ class RaftMemberStatus(Struct, frozen=True, kw_only=True):
     auto_unlock_error: str = ""
     lag_s: float = 0.0
     is_overloaded: bool = False
+    leader_round_trip_s: float = 0.0
+    saturated_peers: tuple[int, ...] = ()
+    deposition_ages_s: tuple[float, ...] = ()
 
 
 class StatusSource(Protocol):

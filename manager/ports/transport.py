@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from api.errors import Conflict, Forbidden, Unavailable
 from manager.core.raft.messages import Message
@@ -34,6 +34,13 @@ class SnapshotNotSent(Unavailable):
     """A snapshot was not transferred completely."""
 
 
+class LinkSample(NamedTuple):
+    """The link to a member: its last known round trip, and whether entries wait for it now."""
+
+    round_trip_s: float
+    has_backlog: bool = False
+
+
 class TransportEvents(Protocol):
     """Callbacks that the transport invokes on the event loop."""
 
@@ -47,7 +54,10 @@ class TransportEvents(Protocol):
 
 
 class RaftTransport(Protocol):
-    """Sends messages to other members, in order and without blocking. Messages may be lost."""
+    """Sends messages to other members without blocking. Messages may be lost.
+
+    Appends keep their order, and so do all other messages, which may overtake the appends.
+    """
 
     def set_addresses(self, addresses: Mapping[int, str]) -> None:
         """Replace all peer addresses (`host:port`); peers that are not listed are forgotten."""
@@ -59,6 +69,14 @@ class RaftTransport(Protocol):
 
     def send(self, message: Message) -> None:
         """Queue a message to `message.to`; a lost message is reported as unreachable."""
+        ...
+
+    def drop_appends(self) -> None:
+        """Drop the appends that are still queued."""
+        ...
+
+    def sample_links(self) -> Mapping[int, LinkSample]:
+        """Return the state of the link to each member, by Raft id."""
         ...
 
     async def send_snapshot(self, message: Message, chunks: AsyncIterator[bytes]) -> None:

@@ -20,11 +20,15 @@ from api.swarm_errors import NoLeader
 from api.versions import format_version
 from manager.ports.leadership import ApiRequest, ApiResponse, LeaderClient, Leadership
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
+from process.progress_timeout import timeout_without_progress
 
-# An election takes a second or two; a longer wait means that there is no quorum.
+# By default an election takes a second or two; a longer wait means that there is no quorum.
 LEADER_WAIT_S = 4.0
 # Writes take milliseconds; this limit is for a leader that accepts requests but never responds.
+# It grows with the request, and begins again while the leader's entries arrive slowly.
 _FORWARD_TIMEOUT_S = 30.0
+_MIN_FORWARD_BYTES_PER_S = 16 << 10
+_MAX_FORWARD_S = 600.0
 # How long to keep waiting for the old leader's response after the leader has changed.
 _RESPONSE_GRACE_S = 0.5
 _RETRY_INTERVAL_S = 0.05
@@ -147,7 +151,7 @@ class LeaderProxy:
     async def _serve_on_leader(self, scope: Scope, receive: Receive, send: Send) -> None:
         body = await read_body(Request(scope, receive))
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + LEADER_WAIT_S
+        deadline = loop.time() + LEADER_WAIT_S + self._leadership.election_extension_s
         while True:
             try:
                 await self._try_on_leader(scope, body, receive, send)
@@ -191,10 +195,14 @@ class LeaderProxy:
                 grace_s = _RESPONSE_GRACE_S if is_sent else 0
                 deadline.reschedule(asyncio.get_running_loop().time() + grace_s)
 
-        deadline = asyncio.timeout(_FORWARD_TIMEOUT_S)
+        deadline = asyncio.timeout(_MAX_FORWARD_S)
+        stall_timeout = timeout_without_progress(
+            _FORWARD_TIMEOUT_S + len(request.body) / _MIN_FORWARD_BYTES_PER_S,
+            self._leadership.count_slowly_received_bytes,
+        )
         watcher = asyncio.create_task(expire_with_leadership())
         try:
-            async with deadline:
+            async with deadline, stall_timeout:
                 await self._leader_client.connect(address)
                 if watcher.done():
                     raise NotLeader

@@ -64,6 +64,9 @@ class ManagerControlService:
             auto_unlock_error=status.auto_unlock_error,
             lag_s=status.lag_s,
             is_overloaded=status.is_overloaded,
+            leader_round_trip_s=status.leader_round_trip_s,
+            saturated_peers=status.saturated_peers,
+            deposition_ages_s=status.deposition_ages_s,
         )
 
 

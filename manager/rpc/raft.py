@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Callable
 
 from api.errors import Expired, InvalidArgument
@@ -10,6 +9,7 @@ from manager.consensus.inbound import PeerReceiver
 from manager.core.raft.messages import Message
 from manager.rpc.auth import caller
 from manager.rpc.raft_wire import from_wire
+from process.progress_timeout import timeout_without_progress
 from protos.skep.v1.raft_pb2 import (
     Greeting,
     SnapshotChunk,
@@ -41,24 +41,27 @@ class RaftService:
 
     async def Step(self, requests: AsyncIterator[StepRequest], context: ServerCall) -> StepResponse:
         """Receive messages until the sender ends the stream."""
-        sender = 0
-        async for request in requests:
-            if not sender:
-                sender = self._accept_stream(request.HasField("greeting"), request.greeting)
-            elif request.messages:
-                self._inbound.receive(sender, [from_wire(message) for message in request.messages])
+        requests = aiter(requests)
+        if (first := await anext(requests, None)) is None:
+            return StepResponse()
+        sender = self._accept_stream(first.HasField("greeting"), first.greeting)
+        with self._inbound.watch_stream(sender, lambda: len(context.received)):
+            async for request in requests:
+                if request.messages:
+                    self._inbound.receive(sender, list(map(from_wire, request.messages)))
         return StepResponse()
 
     async def SendSnapshot(
         self, chunks: AsyncIterator[SnapshotChunk], context: ServerCall
     ) -> SnapshotResponse:
         """Receive a snapshot; respond when it is on disk."""
-        first = await _next_chunk(chunks)
+        first = await _next_chunk(chunks, context)
         if first is None or not first.HasField("message"):
             raise InvalidArgument("the first chunk of a snapshot must hold its message")
         sender = self._accept_stream(first.HasField("greeting"), first.greeting)
         message: Message = from_wire(first.message)
-        await self._inbound.receive_snapshot(sender, message, _read_chunk_data(chunks))
+        with self._inbound.watch_stream(sender, lambda: len(context.received)):
+            await self._inbound.receive_snapshot(sender, message, _read_chunk_data(chunks, context))
         return SnapshotResponse()
 
     def _accept_stream(self, has_greeting: bool, greeting: Greeting) -> int:
@@ -70,13 +73,15 @@ class RaftService:
         return greeting.sender
 
 
-async def _read_chunk_data(chunks: AsyncIterator[SnapshotChunk]) -> AsyncIterator[bytes]:
+async def _read_chunk_data(
+    chunks: AsyncIterator[SnapshotChunk], call: ServerCall
+) -> AsyncIterator[bytes]:
     """Yield the data of each chunk; the final message carries only the number of chunks.
 
     Errors:  InvalidArgument if chunks are missing, Expired if the stream stalls.
     """
     count = 0
-    while (chunk := await _next_chunk(chunks)) is not None:
+    while (chunk := await _next_chunk(chunks, call)) is not None:
         data, sent_count = chunk.piece, chunk.pieces
         if sent_count or not data:
             if sent_count != count:
@@ -87,9 +92,11 @@ async def _read_chunk_data(chunks: AsyncIterator[SnapshotChunk]) -> AsyncIterato
     raise InvalidArgument("the stream of a snapshot ended early")
 
 
-async def _next_chunk(chunks: AsyncIterator[SnapshotChunk]) -> SnapshotChunk | None:
+async def _next_chunk(
+    chunks: AsyncIterator[SnapshotChunk], call: ServerCall
+) -> SnapshotChunk | None:
     try:
-        async with asyncio.timeout(_CHUNK_TIMEOUT_S):
+        async with timeout_without_progress(_CHUNK_TIMEOUT_S, lambda: len(call.received)):
             return await anext(chunks, None)
     except TimeoutError as error:
         raise Expired("timed out waiting for the next chunk of a snapshot") from error

@@ -76,6 +76,9 @@ class RaftStatusView:
             auto_unlock_error=self._get_auto_unlock_error(),
             lag_s=self._meter.lag_s,
             is_overloaded=self._meter.is_overloaded,
+            leader_round_trip_s=status.leader_round_trip_s,
+            saturated_peers=status.saturated_peers,
+            deposition_ages_s=status.deposition_ages_s,
         )
 
     async def remote_status(self, address: str) -> RaftMemberStatus:

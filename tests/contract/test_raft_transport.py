@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 import grpc.aio
@@ -29,6 +30,8 @@ from tests.rpc.servers import (
 )
 
 CREDENTIALS = new_manager_credentials()
+STREAMS_PER_PEER = 2
+GRPCIO_CALL: Any = SimpleNamespace(received=b"")  # grpcio shows no parts of messages
 
 
 class FakeReceiver:
@@ -46,6 +49,9 @@ class FakeReceiver:
         if self.refusal:
             raise self.refusal
 
+    def watch_stream(self, _sender: int, _count: Callable[[], int]) -> AbstractContextManager[None]:
+        return nullcontext()
+
     def receive(self, _sender: int, messages: Sequence[Message]) -> None:
         self.received += messages
 
@@ -60,10 +66,10 @@ class ErrorMappingService(RaftService):
     """The servicer, with errors converted as the server's interceptor does."""
 
     async def Step(self, requests: Any, context: Any) -> Any:  # noqa: N802 - gRPC's name
-        return await self._map_errors(super().Step(requests, context), context)
+        return await self._map_errors(super().Step(requests, GRPCIO_CALL), context)
 
     async def SendSnapshot(self, chunks: Any, context: Any) -> Any:  # noqa: N802 - gRPC's name
-        return await self._map_errors(super().SendSnapshot(chunks, context), context)
+        return await self._map_errors(super().SendSnapshot(chunks, GRPCIO_CALL), context)
 
     async def _map_errors(self, call: Any, context: Any) -> Any:
         try:
@@ -141,9 +147,10 @@ async def test_messages_arrive_in_order_after_handshake(sender: Sender) -> None:
         for index in range(3000):
             sender.send(index)
         await wait_for(lambda: len(receiver.received) == 3000, "all messages")
+        await wait_for(lambda: len(receiver.handshakes) >= STREAMS_PER_PEER, "both streams")
 
     assert list(range(3000)) == [message.index for message in receiver.received]
-    assert [(1, 2, "here:1")] == receiver.handshakes
+    assert receiver.handshakes == [(1, 2, "here:1")] * STREAMS_PER_PEER
 
 
 async def test_idle_member_announces_its_address(sender: Sender) -> None:
@@ -167,6 +174,32 @@ async def test_large_messages_pass(sender: Sender) -> None:
         for index in range(6):
             sender.send(index, size=1_500_000)
         await wait_for(lambda: len(receiver.received) == 6, "all messages")
+
+
+async def test_heartbeat_overtakes_large_entries(sender: Sender) -> None:
+    receiver = FakeReceiver()
+    async with serve(receiver) as port:
+        sender.peers.set_address(2, f"127.0.0.1:{port}")
+        await wait_for(lambda: len(receiver.handshakes) == STREAMS_PER_PEER, "both streams")
+        for index in range(8):
+            sender.send(index, size=1_500_000)
+        sender.peers.send(Message(kind=MessageKind.HEARTBEAT, to=2, sender=1))
+        await wait_for(lambda: len(receiver.received) == 9, "all messages")
+
+    assert receiver.received[-1].kind is MessageKind.APPEND
+
+
+async def test_dropped_appends_are_not_sent(sender: Sender) -> None:
+    receiver = FakeReceiver()
+    async with serve(receiver) as port:
+        sender.peers.set_address(2, f"127.0.0.1:{port}")
+        sender.send(1, size=1_500_000)
+        sender.peers.drop_appends()
+        sender.send(2)
+        await wait_for(lambda: bool(receiver.received), "a message")
+
+        assert sender.peers.sample_links()[2].round_trip_s > 0
+    assert [message.index for message in receiver.received] == [2]
 
 
 async def test_unreachable_peer_is_reported_and_reconnected(sender: Sender) -> None:
@@ -255,7 +288,7 @@ async def test_reconnects_to_refusing_peer_back_off(sender: Sender) -> None:
             sender.send(1)
             await asyncio.sleep(0.002)
 
-    assert len(receiver.handshakes) < 12
+    assert len(receiver.handshakes) < 12 * STREAMS_PER_PEER
 
 
 async def iter_chunks(*chunks: bytes) -> AsyncIterator[bytes]:

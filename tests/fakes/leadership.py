@@ -18,6 +18,7 @@ class FakeLeadership:
         self.is_leader = is_leader
         self.leader_address = leader_address
         self.barriers = 0
+        self.election_extension_s = 0.0
         self._changed = asyncio.Event()
 
     def set_leader(self, *, is_leader: bool, leader_address: str | None) -> None:
@@ -25,6 +26,10 @@ class FakeLeadership:
         self.is_leader, self.leader_address = is_leader, leader_address
         self._changed.set()
         self._changed = asyncio.Event()
+
+    def count_slowly_received_bytes(self) -> int:
+        """Return 0: the links are fast."""
+        return 0
 
     async def wait_leader_lost(self, address: str) -> None:
         """Return once the leader is no longer at this address."""

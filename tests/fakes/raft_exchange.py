@@ -12,7 +12,7 @@ from manager.consensus.consensus import Consensus
 from manager.consensus.member_table import MemberAddress
 from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.messages import Message
-from manager.ports.transport import MemberRemoved, SnapshotNotSent, TransportEvents
+from manager.ports.transport import LinkSample, MemberRemoved, SnapshotNotSent, TransportEvents
 from tests.consensus.registers import Registers
 from tests.fakes.clock import FakeClock
 from tests.fakes.raft_log import FakeLog
@@ -34,6 +34,12 @@ class FakeTransport:
 
     def send(self, message: Message) -> None:
         asyncio.get_running_loop().call_soon(self._deliver, message)
+
+    def drop_appends(self) -> None:
+        pass
+
+    def sample_links(self) -> Mapping[int, LinkSample]:
+        return dict.fromkeys(self._network.members.keys() - {self._raft_id}, self._network.link)
 
     async def send_snapshot(self, message: Message, chunks: AsyncIterator[bytes]) -> None:
         to = self._network.route(self._raft_id, message.to)
@@ -68,6 +74,7 @@ class RaftNetwork:
         self.members: dict[int, Consensus] = {}
         self.registers: dict[int, Registers] = {}
         self.isolated: set[int] = set()
+        self.link = LinkSample(round_trip_s=0)
         self.sent: list[Message] = []
         self._running: dict[int, asyncio.Task[None]] = {}
 

@@ -33,7 +33,8 @@ async def describe_swarm(env: ClusterEnv, *, has_leader: bool = True) -> SwarmIn
     managers = [node for node in view.nodes.by(membership="manager") if node.manager is not None]
     warnings = [TWO_MANAGERS_WARNING] if len(managers) == _FRAGILE_MANAGER_COUNT else []
     if cluster is not UNSET:  # the responses to `swarm init` and `update` have no room for these
-        warnings += [f"WARNING: {text}" for text in list_ignored_swarm_fields(cluster.Spec)]
+        ignored = list_ignored_swarm_fields(cluster.Spec, view.schema)
+        warnings += [f"WARNING: {text}" for text in ignored]
     return SwarmInfo(
         NodeID=env.node_id,
         ControlAvailable=True,

@@ -40,6 +40,7 @@ Rules for the driver (`manager/consensus`):
   drop and count the message.
 - Call `report_unreachable` when sending fails, and `report_snapshot` at the end of every snapshot,
   successful or not: replication to that follower is paused until then.
+- Call `report_contact` while a large message arrives. Messages may overtake each other.
 - Storage reads from memory (`MemoryLog`), and exposes writes before they are acknowledged. Compact
   only entries that are applied and in a snapshot, and keep some for slow followers. After a conf
   change, take a snapshot if the log has been compacted: a follower is only sent a snapshot whose

@@ -32,6 +32,7 @@ class MemberConfig:
                    generator makes a run repeatable.
     applied:       the last applied index at startup; later committed entries are applied again.
     max_message_bytes:   size of one append message; at least one entry is always sent.
+    max_probe_bytes:     entries in a probe, which is repeated with each heartbeat; 0 for no limit.
     max_inflight_bytes:  unacknowledged appends to one follower, 0 for no limit.
     max_uncommitted_bytes:  proposals of this leader that are not committed; more are dropped.
     max_apply_bytes:     committed entries returned in a `Ready` and not applied yet.
@@ -47,6 +48,7 @@ class MemberConfig:
     heartbeat_ticks: int = 1
     applied: int = 0
     max_message_bytes: int = 1 << 20
+    max_probe_bytes: int = 0
     max_inflight_messages: int = 256
     max_inflight_bytes: int = 0
     max_uncommitted_bytes: int = 64 << 20

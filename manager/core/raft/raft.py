@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from manager.core.raft import candidate, follower, leader, members, proposing, reads, terms
-from manager.core.raft.config import MemberConfig
+from manager.core.raft.config import MemberConfig, ReadMode
 from manager.core.raft.follower import become_follower
 from manager.core.raft.log import RaftLog
 from manager.core.raft.members import from_conf_state
@@ -151,6 +153,28 @@ class Raft:
             leader.on_unreachable(self._state, peer)
         elif peer == self._state.leader:
             follower.on_leader_unreachable(self._state)
+
+    def report_contact(self, peer: int) -> None:
+        """Report that a part of a message has arrived from a peer, which therefore lives.
+
+        This only delays elections: it confirms no read, and extends no lease.
+        """
+        state = self._state
+        if state.role is RaftRole.FOLLOWER and peer == state.leader:
+            state.election_elapsed = 0
+        elif state.role is RaftRole.LEADER and (progress := state.tracker.peers.get(peer)):
+            progress.is_recently_active |= state.config.read_mode is ReadMode.SAFE
+
+    def set_timing(self, election_ticks: int, heartbeat_ticks: int) -> None:
+        """Change the timers. Errors: InvalidArgument.
+
+        Lease reads need the same timers on all members; nothing else does.
+        """
+        assert self._config.read_mode is ReadMode.SAFE, "a lease needs fixed timers"
+        self._config = self._state.config = replace(
+            self._config, election_ticks=election_ticks, heartbeat_ticks=heartbeat_ticks
+        )
+        self._state.randomize_election_timeout()
 
     def report_snapshot(self, peer: int, is_ok: bool) -> None:
         """Report whether a snapshot was sent; until then the peer gets no more entries."""

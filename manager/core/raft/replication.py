@@ -34,6 +34,10 @@ def send_append(state: RaftState, to: int, *, send_if_empty: bool = True) -> boo
         return _send_snapshot(state, to, peer)
     if not entries and not send_if_empty:
         return False
+    if _is_too_large_to_probe(state, peer, entries):
+        # On a slow link, the copies of a repeated probe would pile up. An empty one finds the
+        # match index too, and its reply starts the replication.
+        entries, peer.is_append_flow_paused = [], True
     state.send(
         Message(
             kind=MessageKind.APPEND,
@@ -99,6 +103,11 @@ def _read_entries_to_send(state: RaftState, peer: Progress) -> list[Entry]:
         # An empty append is still sent: if the whole window was lost, its reply frees the window.
         return []
     return state.log.entries(peer.next, state.config.max_message_bytes)
+
+
+def _is_too_large_to_probe(state: RaftState, peer: Progress, entries: list[Entry]) -> bool:
+    limit_bytes = state.config.max_probe_bytes
+    return peer.state is ProgressState.PROBE and 0 < limit_bytes < entries_size(entries)
 
 
 def _send_snapshot(state: RaftState, to: int, peer: Progress) -> bool:

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from api.node_networks import is_node_local
+from api.raft_timing import TIMING_SCHEMA, limit_ticks, list_tick_violations
 from api.types.cluster_networks import NetworkSpec
 from api.types.networks import NetworkCreateRequest
 from api.types.services import ServiceSpec
-from api.types.swarm import SwarmSpec
-
-_DEFAULT_ELECTION_TICKS = 10
+from api.types.swarm import RaftConfig, SwarmSpec
 
 
 def list_ignored_service_fields(spec: ServiceSpec) -> list[str]:
@@ -61,18 +60,31 @@ def list_ignored_network_fields(request: NetworkCreateRequest, spec: NetworkSpec
     )
 
 
-def list_ignored_swarm_fields(spec: SwarmSpec) -> list[str]:
+def list_ignored_swarm_fields(spec: SwarmSpec, schema: int) -> list[str]:
     """Return a warning for each setting of the swarm that differs from its default in vain."""
-    raft, is_fixed = spec.Raft, "Raft's timing is fixed"
+    raft = spec.Raft
     has_ca_options = any(external.Options for external in spec.CAConfig.ExternalCAs)
     return _format_warnings(
         [
-            ("Raft.ElectionTick", raft.ElectionTick not in {0, _DEFAULT_ELECTION_TICKS}, is_fixed),
-            ("Raft.HeartbeatTick", raft.HeartbeatTick > 1, is_fixed),
+            *_list_ignored_ticks(raft, schema),
             ("Raft.KeepOldSnapshots", raft.KeepOldSnapshots, "one snapshot is kept"),
             ("ExternalCAs.Options", has_ca_options, "the protocol cfssl has none"),
         ]
     )
+
+
+def _list_ignored_ticks(raft: RaftConfig, schema: int) -> list[tuple[str, object, str]]:
+    if schema >= TIMING_SCHEMA:
+        return [
+            (f"Raft.{name}", True, f"{rule}, so {value} applies")
+            for name, value, rule in list_tick_violations(raft.ElectionTick, raft.HeartbeatTick)
+        ]
+    election, heartbeat = limit_ticks(0, 0)
+    reason = "it applies once all managers run Skep 0.4.0"
+    return [
+        ("Raft.ElectionTick", raft.ElectionTick not in {0, election}, reason),
+        ("Raft.HeartbeatTick", raft.HeartbeatTick not in {0, heartbeat}, reason),
+    ]
 
 
 def _format_warnings(rows: Iterable[tuple[str, object, str]]) -> list[str]:

@@ -36,6 +36,7 @@ from manager.overview.core.cluster import (
 )
 from manager.overview.core.deploys import check_stacks, check_update
 from manager.overview.core.finding import FindingSubject
+from manager.overview.core.manager_links import ManagerLink, check_manager_links
 from manager.overview.core.networks import check_addresses, check_subnets
 from manager.overview.core.tasks import SlotCounts, check_credentials, check_tasks
 from manager.secrets.expiry.core.findings import check_expiries
@@ -63,6 +64,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     cut_off_message: str = ""
     voters: Sequence[Voter]
     overload_lags_s: Mapping[str, float] = {}
+    manager_links: Sequence[ManagerLink] = ()
     autoscalers: Sequence[AutoscalerStatus] = ()
     gateway_reports: Mapping[str, GatewayReport] | None = None
     health_reports: Mapping[str, HealthReport] = {}
@@ -115,6 +117,7 @@ def _iter_checks(view: View, observed: Observations, now_ns: int) -> Iterator[tu
     quorum = partial(check_quorum, observed.voters, observed.cut_off_message)
     yield "the quorum", partial(quorum, has_leader=observed.has_leader)
     yield "overload", partial(check_overload, observed.overload_lags_s)
+    yield "the managers' links", partial(check_manager_links, view, observed.manager_links)
     yield "lost nodes", partial(check_evictions, view)
     yield "versions", partial(check_versions, view)
     yield "the root CA", partial(check_root_key, view)

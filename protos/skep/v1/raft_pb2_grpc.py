@@ -26,7 +26,8 @@ if _version_not_supported:
 
 
 class RaftStub:
-    """For managers only. Each member opens a one-way stream to each other member.
+    """For managers only. Each member opens one-way streams to each other member: one for appends, and
+    one for the other messages.
     """
 
     def __init__(self, channel):
@@ -48,7 +49,8 @@ class RaftStub:
 
 
 class RaftServicer:
-    """For managers only. Each member opens a one-way stream to each other member.
+    """For managers only. Each member opens one-way streams to each other member: one for appends, and
+    one for the other messages.
     """
 
     def Step(self, request_iterator, context):
@@ -91,7 +93,8 @@ def add_RaftServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Raft:
-    """For managers only. Each member opens a one-way stream to each other member.
+    """For managers only. Each member opens one-way streams to each other member: one for appends, and
+    one for the other messages.
     """
 
     @staticmethod

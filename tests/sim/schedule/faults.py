@@ -26,6 +26,7 @@ class Faults:
         self._crash_some()
         self._restart_some()
         self._change_network()
+        self._disturb_timers()
 
     def end(self) -> None:
         """Repair all links and disks, and restart all members."""
@@ -53,6 +54,17 @@ class Faults:
             if not member.is_up and self._happens(self._probabilities.restart):
                 member.disk.failing = False
                 member.start()
+
+    def _disturb_timers(self) -> None:
+        """Let members disagree on the time-outs, and report contact with peers that may be dead."""
+        chances = self._probabilities
+        if not (chances.retiming or chances.contact):
+            return
+        raft = self._random.choice([*self._members.values()]).raft
+        if raft is not None and self._happens(chances.retiming):
+            raft.set_timing(self._random.choice([5, 10, 40]), self._random.choice([1, 2]))
+        if raft is not None and self._happens(chances.contact):
+            raft.report_contact(self._random.choice([*self._members]))
 
     def _change_network(self) -> None:
         if self._happens(self._probabilities.partition):

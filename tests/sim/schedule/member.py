@@ -100,6 +100,7 @@ class Member:
             random_below=self._random.randrange,
             applied=snapshot.meta.index,
             max_message_bytes=200,
+            max_probe_bytes=100 if self.driver.is_async else 0,
             max_inflight_messages=4,
             thrifty_reads=self.driver.is_async,  # as a manager combines them
             async_storage_writes=self.driver.is_async,

@@ -23,6 +23,8 @@ class Probabilities:
     partition: float = 0.003
     heal: float = 0.008
     storm: float = 0.002
+    retiming: float = 0.0
+    contact: float = 0.0
 
 
 _OPTIONAL_EVENTS = ("change", "crash", "partition", "storm", "disk_failure", "transfer")
@@ -51,7 +53,7 @@ def plan_for_seed(seed: int) -> Plan:
     return Plan(
         members=random.choice([1, 2, 3, 3, 3, 4, 5, 5]),
         driver=driver,
-        probabilities=replace(Probabilities(), **disabled),
+        probabilities=replace(Probabilities(), **disabled, retiming=0.002, contact=0.02),
     )
 
 

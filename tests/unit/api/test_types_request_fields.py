@@ -25,6 +25,7 @@ from api.types.networks import NetworkCreateRequest
 from api.types.services import ServiceSpec
 from api.types.swarm import SwarmSpec, SwarmUnlockRequest
 from manager.cluster.networks.create import parse_network_request
+from manager.core.store.migrate import SCHEMA
 from manager.core.validate.ignored import list_ignored_swarm_fields
 from manager.core.validate.services import check_service_spec
 from protos.buildkit import control_pb2, gateway_pb2
@@ -174,12 +175,13 @@ swarm.SwarmJoinRequest ListenAddr AdvertiseAddr DataPathAddr RemoteAddrs: agent/
 swarm.SwarmJoinRequest JoinToken Availability: agent/swarm/
 swarm.SwarmUnlockRequest UnlockKey: agent/swarm/unlock
 swarm.SwarmSpec Orchestration TaskDefaults: manager/loops/service_views
-swarm.SwarmSpec Raft: manager/store/log_retention
+swarm.SwarmSpec Raft: manager/store/raft_config
 swarm.SwarmSpec Dispatcher: manager/loops/agent_sessions
 swarm.SwarmSpec CAConfig: manager/cluster/ca/
 swarm.SwarmSpec EncryptionConfig: manager/cluster/swarm/update
 swarm.OrchestrationConfig TaskHistoryRetentionLimit: manager/loops/service_views
-swarm.RaftConfig SnapshotInterval LogEntriesForSlowFollowers: manager/store/log_retention
+swarm.RaftConfig SnapshotInterval LogEntriesForSlowFollowers: manager/store/raft_config
+swarm.RaftConfig ElectionTick HeartbeatTick: manager/store/raft_config
 swarm.DispatcherConfig HeartbeatPeriod: manager/loops/agent_sessions
 swarm.CAConfig NodeCertExpiry ExternalCAs ForceRotate: manager/cluster/ca/
 swarm.CAConfig SigningCACert SigningCAKey: manager/cluster/ca/
@@ -228,7 +230,7 @@ WITHOUT_EFFECT = {
 
 
 def warn_of_swarm(spec: dict[str, Any]) -> list[str]:
-    return list_ignored_swarm_fields(msgspec.convert(spec, SwarmSpec))
+    return list_ignored_swarm_fields(msgspec.convert(spec, SwarmSpec), SCHEMA)
 
 
 def warn_of_network(ipam: dict[str, Any]) -> list[str]:
@@ -245,8 +247,6 @@ def warn_of_service(fields: dict[str, Any]) -> list[str]:
 _RUNTIME = {"ConfigID": "c1", "ConfigName": "spec", "Runtime": {}}
 _SPREAD = {"Preferences": [{"Spread": {"SpreadDescriptor": "node.labels.zone"}}]}
 WARNED: dict[str, tuple[Callable[[dict[str, Any]], list[str]], dict[str, Any]]] = {
-    "swarm.RaftConfig.ElectionTick": (warn_of_swarm, {"Raft": {"ElectionTick": 20}}),
-    "swarm.RaftConfig.HeartbeatTick": (warn_of_swarm, {"Raft": {"HeartbeatTick": 2}}),
     "swarm.RaftConfig.KeepOldSnapshots": (warn_of_swarm, {"Raft": {"KeepOldSnapshots": 2}}),
     "swarm.ExternalCA.Options": (
         warn_of_swarm, {"CAConfig": {"ExternalCAs": [{"Options": {"a": "1"}}]}}
@@ -333,6 +333,24 @@ def test_field_without_effect_is_named_in_a_warning(field: str) -> None:
     list_warnings, request = WARNED[field]
 
     assert f"{field.rpartition('.')[2]} is ignored" in "\n".join(list_warnings(request))
+
+
+@pytest.mark.parametrize(
+    ("election_tick", "schema", "reasons"),
+    [
+        (50, 4, []),
+        (50, 3, ["it applies once all managers run Skep 0.4.0"]),
+        (3, 4, ["it must be from 10 to 1000, so 10 applies"]),
+    ],
+)
+def test_election_tick_that_does_not_apply_is_named_in_a_warning(
+    election_tick: int, schema: int, reasons: list[str]
+) -> None:
+    spec = msgspec.convert({"Raft": {"ElectionTick": election_tick}}, SwarmSpec)
+
+    warnings = list_ignored_swarm_fields(spec, schema)
+
+    assert warnings == [f"Raft.ElectionTick is ignored: {reason}" for reason in reasons]
 
 
 def test_defaults_cause_no_warning() -> None:

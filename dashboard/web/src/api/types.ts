@@ -331,6 +331,9 @@ export interface ManagerReport {
   AutoUnlockError: string;
   LagSeconds: number;
   IsOverloaded: boolean;
+  RoundTripSeconds: number;
+  IsLinkSaturated: boolean;
+  DeposedSecondsAgo: Array<number>;
   Error: string;
 }
 

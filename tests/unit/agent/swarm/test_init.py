@@ -110,3 +110,20 @@ async def test_init_waits_for_a_slow_manager_and_does_not_blame_the_address(
 
     assert "--listen-addr" not in caught.value.message
     assert harness.status == SwarmStatus()
+
+
+@pytest.mark.parametrize(
+    ("reason", "blames_address", "blames_speed"),
+    [
+        ("failed to connect to 10.0.0.1:2377: Connection refused", True, False),
+        ("failed to connect to 10.0.0.1:2377: no answer within 5 s", False, True),
+        ("no session with a manager: Deadline Exceeded", False, True),
+        ("the disk is full", False, False),
+    ],
+)
+def test_advice_after_a_time_out_fits_its_reason(
+    reason: str, blames_address: bool, blames_speed: bool
+) -> None:
+    message = InitTimedOut(60, reason).message
+
+    assert ("--listen-addr" in message, "too slow" in message) == (blames_address, blames_speed)

@@ -254,3 +254,33 @@ def test_labels_are_merged_into_cluster_labels(
     assert {"Name": "default", "Labels": {"a": "b", "skep.rebalance": "auto"}} == bodies
     assert 1 == run(manager, "label", "skep.rebalance")
     assert "skep.rebalance is not KEY=VALUE" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("flags", "schema", "error"),
+    [
+        (["--election-tick=50"], 4, ""),
+        (["--election-tick=50"], 3, "need a newer version of Skep on all managers"),
+        (["--election-tick=0"], 4, "ElectionTick cannot be 0: it must be from 10 to 1000"),
+        (["--heartbeat-tick=3"], 4, "HeartbeatTick cannot be 3"),
+        ([], 4, "nothing to update"),
+    ],
+)
+def test_update_sets_only_ticks_that_will_apply(
+    manager: StubManager,
+    capsys: pytest.CaptureFixture[str],
+    flags: list[str],
+    schema: int,
+    error: str,
+) -> None:
+    spec = {"Labels": {"a": "b"}, "Raft": {"ElectionTick": 10, "HeartbeatTick": 1}}
+    swarm = {"Version": {"Index": 7}, "Spec": spec}
+    manager.responses["GET /swarm"] = (200, json.dumps(swarm).encode())
+    manager.responses["GET /cluster/status"] = (200, json.dumps({"Schema": schema}).encode())
+    manager.responses["POST /swarm/update?version=7"] = (200, b"")
+
+    assert run(manager, "update", *flags) == (1 if error else 0)
+
+    assert error in capsys.readouterr().err
+    updated = {**spec, "Raft": {"ElectionTick": 50, "HeartbeatTick": 1}}
+    assert [json.loads(body) for body in manager.bodies if body] == ([] if error else [updated])

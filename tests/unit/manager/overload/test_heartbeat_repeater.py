@@ -54,7 +54,9 @@ def test_only_overdue_heartbeats_of_the_current_leadership_are_repeated(
     message: Message, leader: int, silence_s: float, is_repeated: bool
 ) -> None:
     clock = FakeClock()
-    repeater = HeartbeatRepeater(RecordingTransport, lambda: leader, clock.now_s)
+    repeater = HeartbeatRepeater(
+        RecordingTransport(), RecordingTransport, lambda: leader, lambda: 0.1, clock.now_s
+    )
     repeater.send(message)
 
     clock.advance(silence_s)
@@ -64,7 +66,7 @@ def test_only_overdue_heartbeats_of_the_current_leadership_are_repeated(
 
 async def test_heartbeat_is_repeated_while_the_event_loop_is_blocked() -> None:
     clock, main, spare = FakeClock(), RecordingTransport(), RecordingTransport()
-    repeater = HeartbeatRepeater(iter((main, spare)).__next__, lambda: 1, clock.now_s)
+    repeater = HeartbeatRepeater(main, lambda: spare, lambda: 1, lambda: 0.1, clock.now_s)
     running = asyncio.create_task(repeater.run(None))
     repeater.set_addresses({2: "10.0.0.2:2377"})
     repeater.send(HEARTBEAT)

@@ -153,6 +153,20 @@ async def test_write_without_a_leader_times_out(
     assert NO_LEADER in str(content)
 
 
+async def test_forwarded_write_times_out_only_after_entries_have_stopped_arriving(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(leader_proxy, "_FORWARD_TIMEOUT_S", 0.01)
+    harness = ProxyHarness(_follower_of("a:1"), FakeLeader())
+    harness.leader.managers["a:1"] = lambda _request: asyncio.Future()
+    counts = [0, 100_000, 200_000, 200_000]
+    monkeypatch.setattr(harness.leadership, "count_slowly_received_bytes", lambda: counts.pop(0))
+
+    _, content = await harness.post(tmp_path)
+
+    assert (counts, content) == ([], {"message": OutcomeUnknown().message})
+
+
 async def test_leader_lost_during_a_request_leaves_the_outcome_unknown(tmp_path: Path) -> None:
     """The change may be in the new leader's log: a retry could apply it twice."""
     harness = ProxyHarness(_follower_of("a:1"), FakeLeader())

@@ -1,9 +1,10 @@
-"""Apply the cluster's Raft settings for snapshots and log retention."""
+"""Apply the cluster's Raft settings: snapshots, log retention and timing."""
 
 from __future__ import annotations
 
 from contextlib import suppress
 
+from api.raft_timing import TIMING_SCHEMA
 from manager.consensus.consensus import Consensus
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CLUSTERS
@@ -12,14 +13,22 @@ from manager.store.replicated_store import ReplicatedStore
 
 
 async def watch_raft_config(store: ReplicatedStore, consensus: Consensus) -> None:
-    """Apply SnapshotInterval and LogEntriesForSlowFollowers on each change, until cancelled."""
+    """Apply the spec's Raft settings on each change, until cancelled.
+
+    The entry that raises the schema to `TIMING_SCHEMA` changes the cluster object too.
+    """
     while True:
         with suppress(LaggedBehind), store.watch(WatchFilter(CLUSTERS)) as changes:
             while True:
-                for cluster in store.view().clusters:
+                view = store.view()
+                for cluster in view.clusters:
                     raft = cluster.spec.Raft
                     consensus.set_retention(
                         snapshot_entries=raft.SnapshotInterval,
                         trailing_entries=raft.LogEntriesForSlowFollowers,
                     )
+                    if view.schema >= TIMING_SCHEMA:
+                        consensus.set_ticks(
+                            election_tick=raft.ElectionTick, heartbeat_tick=raft.HeartbeatTick
+                        )
                 await anext(changes)

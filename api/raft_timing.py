@@ -1,0 +1,39 @@
+"""The meaning and the limits of `ElectionTick` and `HeartbeatTick` in a swarm's spec.
+
+The defaults are Docker's numbers, but Docker's tick is a second. Earlier releases stored any
+value, so one beyond the limits is not refused: the nearest limit applies.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+TIMING_SCHEMA: Final = 4
+"""The cluster state's schema from which the ticks apply. Older managers need fast heartbeats."""
+DEFAULT_ELECTION_TICK: Final = 10
+ELECTION_TICK_S: Final = 0.07
+ELECTION_TICKS: Final = range(DEFAULT_ELECTION_TICK, 1001)
+ROUND_TRIPS_PER_TIMEOUT: Final = 10
+"""The election time-out is at least this many round trips between managers."""
+_MAX_HEARTBEAT_TICK: Final = 10
+_ELECTION_TICKS_PER_HEARTBEAT: Final = 5
+
+
+def limit_ticks(election_tick: int, heartbeat_tick: int) -> tuple[int, int]:
+    """Return the `ElectionTick` and `HeartbeatTick` that apply; 0 stands for the default."""
+    election = min(max(election_tick, ELECTION_TICKS[0]), ELECTION_TICKS[-1])
+    max_heartbeat = min(election // _ELECTION_TICKS_PER_HEARTBEAT, _MAX_HEARTBEAT_TICK)
+    return election, min(max(heartbeat_tick, 1), max_heartbeat)
+
+
+def list_tick_violations(election_tick: int, heartbeat_tick: int) -> list[tuple[str, int, str]]:
+    """Return the name, the value that applies, and the rule of each setting beyond its limits."""
+    election, heartbeat = limit_ticks(election_tick, heartbeat_tick)
+    violations = []
+    if election_tick not in {0, election}:
+        rule = f"it must be from {ELECTION_TICKS[0]} to {ELECTION_TICKS[-1]}"
+        violations.append(("ElectionTick", election, rule))
+    if heartbeat_tick not in {0, heartbeat}:
+        rule = f"it must be from 1 to {_MAX_HEARTBEAT_TICK}, and at most a fifth of ElectionTick"
+        violations.append(("HeartbeatTick", heartbeat, rule))
+    return violations

@@ -1,0 +1,93 @@
+"""Three managers on slow and broken links. The tests build on each other."""
+
+from __future__ import annotations
+
+import base64
+import os
+
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.shaping import LinkShape
+from tests.integration.cluster.swarm import (
+    ELECTION_TIMEOUT_S,
+    leader_of,
+    wait_for_managers,
+    write_with_retry,
+)
+from tests.integration.node.node import wait_until
+from tests.manual import shell
+from tests.manual.pages import example
+
+HOSTS = MANAGERS = 3
+HEARTBEAT = "5s"
+
+
+def read_term(manager: Host) -> int:
+    return int(manager.get("/cluster/status")["Term"])
+
+
+def read_findings(manager: Host) -> str:
+    return manager.skep("status", "--json", check=False).stdout
+
+
+def split_leader(swarm: Cluster) -> tuple[Host, Host]:
+    """Return the leader and a follower."""
+    leader = leader_of(swarm)
+    return leader, next(host for host in swarm if host is not leader)
+
+
+def test_large_write_on_a_slow_link_keeps_the_leader(swarm: Cluster) -> None:
+    leader, follower = split_leader(swarm)
+    term = read_term(leader)
+    shape = LinkShape(rate_bps=3_000_000, delay_s=0.075, loss=0.002)
+
+    with leader.network.shaped(0, 1, 2, shape=shape):
+        wait_until(lambda: "manager-link-slow" in read_findings(leader), "the finding")
+        content = base64.b64encode(os.urandom(740_000))
+        follower.docker("config", "create", "large", "-", stdin=content)
+        assert "manager-link-saturated" in read_findings(leader)
+
+    wait_until(lambda: "manager-link" not in read_findings(leader), "the findings to end", 60)
+    assert read_term(leader) == term
+
+
+def test_follower_that_is_cut_off_does_not_depose_the_leader(swarm: Cluster) -> None:
+    leader, follower = split_leader(swarm)
+    term, campaigns = read_term(leader), follower.log.read_text().count("candidate")
+
+    leader.network.cut(leader.number, to=[follower.number])
+    try:
+        wait_until(lambda: follower.log.read_text().count("candidate") > campaigns, "a campaign")
+        write_with_retry(leader)
+    finally:
+        leader.network.heal()
+
+    wait_for_managers(follower, MANAGERS)
+    assert read_term(follower) == term
+
+
+def test_election_tick_keeps_the_leader_through_an_outage_also_after_a_restart(
+    swarm: Cluster,
+) -> None:
+    shell.run(swarm[0], example("swarm.md", "election-tick"))
+    _, restarted = split_leader(swarm)
+    wait_until(lambda: restarted.get("/swarm")["Spec"]["Raft"]["ElectionTick"] == 200, "the spec")
+    restarted.stop()
+    restarted.start()
+    wait_for_managers(restarted, MANAGERS)
+    leader = leader_of(swarm)
+
+    def count(event: str) -> int:
+        return restarted.log.read_text().count(event)
+
+    term, losses, roles = read_term(leader), count("raft.peer_lost"), count("raft.role")
+
+    # A connection breaks after 4 s of silence, long after the default time-out.
+    leader.network.partition(leader.number)
+    try:
+        wait_until(lambda: count("raft.peer_lost") > losses, "a broken connection")
+    finally:
+        leader.network.heal()
+
+    write_with_retry(restarted, ELECTION_TIMEOUT_S)
+    assert (read_term(restarted), count("raft.role")) == (term, roles)
