@@ -17,6 +17,7 @@ async def timeout_without_progress(
 ) -> AsyncIterator[None]:
     """Raise TimeoutError after the first period in which a count of bytes has hardly grown."""
     loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
 
     def check(previous_bytes: int) -> None:
         nonlocal timer

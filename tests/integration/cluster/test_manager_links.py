@@ -27,7 +27,7 @@ def read_term(manager: Host) -> int:
 
 
 def read_findings(manager: Host) -> str:
-    return manager.skep("status", "--json", check=False).stdout
+    return str([finding["Reason"] for finding in manager.get("/cluster/overview")["Problems"]])
 
 
 def split_leader(swarm: Cluster) -> tuple[Host, Host]:
