@@ -31,6 +31,7 @@ from engine.plugins.catalog import PluginCatalog
 from engine.ports.gateway import NodeGateway
 from engine.ports.records import Records
 from engine.settings import LiveSettings
+from engine.standby.standby import Standby
 from process.clock import SystemClock
 from process.lazy_imports import InstallationChanged, lazy_imports, load
 from process.tasks import cancel
@@ -43,6 +44,8 @@ with lazy_imports():
     from engine.rootless import host_ports
 
 log = structlog.get_logger(__name__)
+
+_GATEWAY_DIRECTORY = "gateway"
 
 
 def create_networks_env(
@@ -80,6 +83,13 @@ def create_networks_env(
         resources, networks, plugins, records
     )
     return networks
+
+
+def create_standby(networks: NetworksEnv) -> Standby:
+    """Return the standby for the resolvers of these networks, and for the gateway."""
+    assert isinstance(networks.name_servers, DnsServers)
+    directory = networks.settings.current.exec_root / _GATEWAY_DIRECTORY
+    return Standby(networks, networks.name_servers, directory, SystemClock())
 
 
 async def _create_remote_driver(
@@ -141,5 +151,5 @@ async def _probe_paths(env: OverlayEnv) -> None:
 def _create_gateway(env: OverlayEnv) -> NodeGateway:
     """Return the HTTP gateway. Call this in a thread, since it imports the gateway's modules."""
     clock, settings = SystemClock(), env.networks.settings.current
-    haproxy = proxy.HaProxy(settings.exec_root / "gateway", clock, settings.monitor_cgroup)
+    haproxy = proxy.HaProxy(settings.exec_root / _GATEWAY_DIRECTORY, clock, settings.monitor_cgroup)
     return gateway.Gateway(env, haproxy, clock)

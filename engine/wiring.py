@@ -49,7 +49,7 @@ from engine.images.release import restore as restore_images
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers, get_upload_limit
 from engine.keeper.wiring import HostKeeper
-from engine.network_wiring import create_networks_env, create_overlay_env
+from engine.network_wiring import create_networks_env, create_overlay_env, create_standby
 from engine.networks.env import NetworksEnv
 from engine.networks.shut_down import shut_down as shut_down_networks
 from engine.overlay.env import OverlayEnv
@@ -172,11 +172,15 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
         if not await engine.records.load("network"):  # each complete start stores some
             await adopt_directories(env.volumes)
         resources.push_async_callback(shut_down_volumes, env.volumes)
+        standby = create_standby(env.networks)
+        resources.push_async_callback(standby.close)
+        await standby.adopt()
         resources.push_async_callback(shut_down_networks, env.networks)
         resources.push_async_callback(engine.keeper.close)
         await engine.keeper.watch()
         resources.push_async_callback(shut_down_containers, env)
         await restore_containers(env)
+        standby.start()
         await adopt_gateway(engine.overlay)
         engine.keeper.run()
         await engine.build.cgroups.sweep()

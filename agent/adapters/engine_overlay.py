@@ -99,7 +99,10 @@ class EngineOverlay:
             return not is_awaited and await swarm_scope.remove_instance(self._env.networks, record)
         if record is not None and record.is_ingress:
             await self._leave_ingress(network_id)
-        return await remove_overlay(self._env, network_id)
+        is_removed = await remove_overlay(self._env, network_id)
+        if is_removed:
+            self._env.store.dns.drop_restored(network_id)
+        return is_removed
 
     async def _leave_ingress(self, network_id: str) -> None:
         """Stop publishing ports, unless a newer ingress network has taken over."""
@@ -136,6 +139,8 @@ class EngineOverlay:
         """Apply an update to a known network."""
         async with self._lock:
             await apply_update(self._env, update, node_id)
+            if update.network is not None:
+                self._env.store.dns.drop_restored(update.network_id)
 
     async def prepare_routes(self, update: OverlayUpdate, node_id: str) -> None:
         """Apply the route changes that must reach the HTTP gateway before the network changes."""

@@ -19,6 +19,8 @@ WORKERS = {
     "copy": "engine.adapters.tree_copy",
     "fileops": "engine.builder.fileops.worker",
     "forwarding": "engine.adapters.forwarding.worker",
+    "standby": "engine.standby.holder",
+    "standby-server": "engine.standby.server_main",
     "unpack": "engine.adapters.unpacking.worker",
 }
 

@@ -68,9 +68,15 @@ class _Resolver:
 
 
 class DnsServers:
-    """Implements `NameServers` on the running event loop."""
+    """Implements `NameServers` on the running event loop.
+
+    inherited:  sockets of an earlier daemon by namespace path, which `open` uses again.
+    on_change:  called when a resolver has been opened or closed.
+    """
 
     def __init__(self) -> None:
+        self.inherited: dict[str, list[socket.socket]] = {}
+        self.on_change: Callable[[], None] = lambda: None
         self._resolvers: dict[str, _Resolver] = {}
         self._forwarder = DnsForwarder()
 
@@ -83,24 +89,41 @@ class DnsServers:
     ) -> None:
         """Serve DNS in a namespace, replacing an earlier server there. Errors: Internal."""
         self.close(key)
-        sockets: list[socket.socket] = []
+        sockets = self.inherited.pop(namespace_path, [])
         try:
             await run_in_new_thread(lambda: _listen(Path(namespace_path), sockets))
-            udp_socket, tcp_socket = sockets
-            resolver = _Resolver(udp_socket, tcp_socket, handler, upstreams, set())
-            resolver.server = await asyncio.start_server(
-                lambda reader, writer: self._serve_connection(resolver, reader, writer),
-                sock=resolver.tcp_socket,
-            )
+            await self.serve(key, sockets, handler, upstreams)
         except OSError as error:
             _close_all(sockets)
             raise NameServerFailed(error) from error
         except BaseException:
             _close_all(sockets)
             raise
+
+    async def serve(
+        self,
+        key: str,
+        sockets: Sequence[socket.socket],
+        handler: QueryHandler,
+        upstreams: Callable[[], Sequence[str]],
+    ) -> None:
+        """Serve DNS on a UDP and a TCP socket. Another process may serve on them too."""
+        udp_socket, tcp_socket = sockets
+        udp_socket.setblocking(False)  # noqa: FBT003  (it takes no keywords)
+        resolver = _Resolver(udp_socket, tcp_socket, handler, upstreams, set())
+        resolver.server = await asyncio.start_server(
+            lambda reader, writer: self._serve_connection(resolver, reader, writer), sock=tcp_socket
+        )
         self._resolvers[key] = resolver
         loop = asyncio.get_running_loop()
         loop.add_reader(resolver.udp_socket, self._receive, resolver, loop)
+        self.on_change()
+
+    def list_sockets(self) -> dict[str, tuple[socket.socket, ...]]:
+        """Return each resolver's UDP and TCP socket, by key."""
+        return {
+            key: (server.udp_socket, server.tcp_socket) for key, server in self._resolvers.items()
+        }
 
     def close(self, key: str) -> None:
         """Stop serving DNS in a namespace. Idempotent."""
@@ -113,6 +136,7 @@ class DnsServers:
             resolver.server.close()
         for task in resolver.tasks:
             task.cancel()
+        self.on_change()
 
     async def probe(self, namespace_path: str) -> list[str]:
         """Return the protocols on which the resolver does not reply. Errors: Internal."""
@@ -120,8 +144,25 @@ class DnsServers:
 
     def close_all(self) -> None:
         """Stop serving DNS in all namespaces."""
+        self.close_inherited()
         for key in list(self._resolvers):
             self.close(key)
+
+    def close_inherited(self) -> None:
+        """Close the inherited sockets that no resolver has claimed."""
+        while self.inherited:
+            _close_all(self.inherited.popitem()[1])
+
+    async def drain(self, timeout_s: float) -> None:
+        """Leave new queries to another process, and finish those in progress."""
+        tasks: set[asyncio.Task[None]] = set()
+        for resolver in self._resolvers.values():
+            asyncio.get_running_loop().remove_reader(resolver.udp_socket)
+            if resolver.server is not None:
+                resolver.server.close()
+            tasks |= resolver.tasks
+        if tasks:
+            await asyncio.wait(tasks, timeout=timeout_s)
 
     def _receive(self, resolver: _Resolver, loop: asyncio.AbstractEventLoop) -> None:
         for _ in range(_MAX_DATAGRAMS_PER_WAKEUP):
@@ -188,11 +229,18 @@ def _send(resolver: _Resolver, reply: bytes, sender: Any) -> None:
 
 
 def _listen(namespace: Path, sockets: list[socket.socket]) -> None:
-    """Bind a UDP and a TCP socket in a namespace, and redirect port 53 to them.
+    """Redirect port 53 of a namespace to a UDP and a TCP socket.
 
-    The sockets are appended to `sockets`, so that the caller can close them on error.
+    If `sockets` is empty, new sockets are appended, so that the caller can close them on error.
     """
     enter_network(namespace)
+    if not sockets:
+        _bind(namespace, sockets)
+    udp, tcp = (sock.getsockname()[1] for sock in sockets)
+    run_in_current_namespace(_REDIRECT_SCRIPT.format(address=ADDRESS, udp=udp, tcp=tcp))
+
+
+def _bind(namespace: Path, sockets: list[socket.socket]) -> None:
     # Derive the port from the namespace's name, so that it is stable across daemon restarts:
     # existing conntrack entries still redirect to the old port.
     preferred_port = _FIRST_PORT + zlib.crc32(os.fsencode(namespace.name)) % _PORT_COUNT
@@ -206,8 +254,6 @@ def _listen(namespace: Path, sockets: list[socket.socket]) -> None:
         except OSError:
             listener.bind((ADDRESS, 0))
     sockets[1].listen(_MAX_CONNECTIONS)
-    udp, tcp = (sock.getsockname()[1] for sock in sockets)
-    run_in_current_namespace(_REDIRECT_SCRIPT.format(address=ADDRESS, udp=udp, tcp=tcp))
 
 
 def _close_all(sockets: Sequence[socket.socket]) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
 from ipaddress import ip_address, ip_network
 
 from msgspec import Struct
@@ -67,10 +67,17 @@ class DnsView(Struct, frozen=True, kw_only=True):
 
 
 class DnsDirectory:
-    """The DNS entries of all networks. `generation` is incremented on every change."""
+    """The DNS entries of all networks.
+
+    Each change increments `generation`, and calls `on_change`.
+    A container's key is its id. The keys of overlay networks' members and services begin with the
+    network's id and a slash.
+    """
 
     def __init__(self) -> None:
         self.generation = 0
+        self.on_change: Callable[[], None] = lambda: None
+        self._restored_keys: set[str] = set()
         self._names: dict[str, dict[str, dict[str, DnsEntry]]] = {}
         self._addresses: dict[str, dict[str, str]] = {}
         self._entries: dict[str, dict[str, DnsEntry]] = {}
@@ -90,6 +97,8 @@ class DnsDirectory:
     def drop(self, container_id: str) -> None:
         """Delete a container's entries, if it has any."""
         self.generation += 1
+        self.on_change()
+        self._restored_keys.discard(container_id)
         for network_id, entry in self._entries.pop(container_id, {}).items():
             names = self._names[network_id]
             for name in {name.lower() for name in entry.names}:
@@ -100,6 +109,22 @@ class DnsDirectory:
             for address in _iter_addresses(entry) if entry.has_ptr_record else ():
                 if entry.names and addresses.get(address) == entry.names[0]:
                     del addresses[address]
+
+    def get_entries(self) -> dict[str, dict[str, DnsEntry]]:
+        """Return all entries by key and network id. Do not change or keep the result."""
+        return self._entries
+
+    def restore_overlay_entries(self, entries: Mapping[str, dict[str, DnsEntry]]) -> None:
+        """Add an earlier daemon's entries of overlay networks, to be used until `drop_restored`."""
+        for key, by_network in entries.items():
+            if "/" in key:
+                self.put(key, by_network)
+                self._restored_keys.add(key)
+
+    def drop_restored(self, network_id: str) -> None:
+        """Delete a network's restored entries that have not been put again."""
+        for key in [key for key in self._restored_keys if key.startswith(f"{network_id}/")]:
+            self.drop(key)
 
     def has(self, key: str, network_id: str, entry: DnsEntry) -> bool:
         """Return whether this entry is stored under `key` on a network, for all of its names."""

@@ -46,6 +46,7 @@ def find_swarm_leftovers(host: Host) -> list[str]:
         *sandboxes,
         *map(str, (host.root / "exec").glob("gateway")),
         *map(str, (host.root / "exec").glob("credentials")),
+        *map(str, (host.root / "exec").glob("overlay.journal*")),
         *map(str, (host.root / "exec" / "tasks").glob("*")),
         *map(str, (host.root / "data" / "swarm").glob("*")),
     ]

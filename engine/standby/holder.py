@@ -1,0 +1,213 @@
+"""The holder: a small process that keeps the resolvers' sockets open, and outlives the daemon.
+
+It reads no query. When it sees one, it asks whether the daemon runs. If the daemon has exited or
+does not answer, it starts the server (`server.py`) on the same sockets, until a daemon answers.
+It exits when its socket file is gone, or when no daemon and none of its namespaces are left.
+
+To stay small, it imports only a few modules of the standard library.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+import signal
+import socket
+import time
+
+from engine.standby import messages
+
+_PONG_TIMEOUT_S = 0.5
+_PING_INTERVAL_S = 0.2
+_GATEWAY_PING_INTERVAL_S = 1.0
+_CHECK_INTERVAL_S = 1.0
+_SEND_TIMEOUT_S = 10.0
+_ERROR_BYTES = 500
+_NEVER = float("inf")
+
+
+class _Server:
+    """The server's process. It finishes its queries and exits once its standard input ends."""
+
+    def __init__(self) -> None:
+        self.command: list[str] = []
+        self.error = ""
+        self._pipe = self._stderr = -1
+
+    @property
+    def is_running(self) -> bool:
+        return self._pipe >= 0
+
+    def start(self, snapshot: int, sockets: dict[str, tuple[int, ...]]) -> None:
+        stdin, self._pipe = os.pipe()
+        self._stderr = os.memfd_create("stderr")
+        for descriptor in (snapshot, *(fd for pair in sockets.values() for fd in pair)):
+            os.set_inheritable(descriptor, True)  # noqa: FBT003  (it takes no keywords)
+        words = [":".join((*map(str, pair), path)) for path, pair in sockets.items()]
+        actions = [(os.POSIX_SPAWN_DUP2, stdin, 0), (os.POSIX_SPAWN_DUP2, self._stderr, 2)]
+        command = [*self.command, str(snapshot), *words]
+        try:
+            os.posix_spawn(command[0], command, os.environ, file_actions=actions)
+        except OSError as error:
+            os.write(self._stderr, os.fsencode(str(error)))
+        finally:
+            os.close(stdin)
+
+    def check(self) -> None:
+        """Notice an exit of the process, and keep its last words."""
+        if self.is_running:
+            poll = select.poll()
+            poll.register(self._pipe, 0)
+            if poll.poll(0):
+                start = max(os.fstat(self._stderr).st_size - _ERROR_BYTES, 0)
+                self.error = os.fsdecode(os.pread(self._stderr, _ERROR_BYTES, start)) or "killed"
+                self.stop()
+
+    def stop(self) -> None:
+        if self.is_running:
+            messages.close_descriptors((self._pipe, self._stderr))
+            self._pipe = self._stderr = -1
+
+
+class _Holder:
+    def __init__(self, listener: socket.socket, path: str, inode: str) -> None:
+        self._listener = listener
+        self._path, self._inode = path, inode
+        self._daemon: socket.socket | None = None
+        self._inodes: dict[str, str] = {}
+        self._sockets: dict[str, tuple[int, ...]] = {}
+        self._snapshot: tuple[int, ...] = ()
+        self._queries = select.epoll()
+        self._server = _Server()
+        self._pong_s = 0.0
+        self._away_from_s = _NEVER  # the deadline of a ping; in the past without a daemon
+        self._next_check_s = 0.0
+
+    def run(self) -> None:
+        self._accept()
+        while True:
+            now_s = time.monotonic()
+            if now_s >= self._away_from_s:
+                if not self._stand_in(now_s):
+                    return
+            elif self._away_from_s == _NEVER:
+                self._watch(now_s)
+            else:
+                self._wait(self._away_from_s)
+
+    def _watch(self, now_s: float) -> None:
+        """Ask for a sign of life once there is a query. Without a gateway, an idle node sleeps."""
+        if now_s < self._pong_s + _PING_INTERVAL_S:
+            self._wait(self._pong_s + _PING_INTERVAL_S)
+            return
+        ping_s = self._pong_s + _GATEWAY_PING_INTERVAL_S if self._has_gateway() else _NEVER
+        if (now_s >= ping_s or self._wait(ping_s, for_query=True)) and self._away_from_s == _NEVER:
+            self._away_from_s = time.monotonic() + _PONG_TIMEOUT_S
+            self._send([messages.PING])
+
+    def _stand_in(self, now_s: float) -> bool:
+        """Run the server once it has work; return False if the holder is no longer needed."""
+        if now_s >= self._next_check_s:
+            self._next_check_s = now_s + _CHECK_INTERVAL_S
+            for path, inode in list(self._inodes.items()):
+                if messages.read_inode(path) != inode:
+                    self._drop(path)
+            is_unused = self._daemon is None and not self._inodes
+            if is_unused or messages.read_inode(self._path) != self._inode:
+                return False
+            self._server.check()
+        may_start = bool(self._snapshot and self._server.command) and not self._server.is_running
+        if may_start and (self._has_gateway() or self._queries.poll(0)):
+            self._server.start(self._snapshot[0], self._sockets)
+        else:
+            self._wait(self._next_check_s, for_query=may_start)
+        return True
+
+    def _wait(self, until_s: float, *, for_query: bool = False) -> bool:
+        """Wait for a message and handle it; return whether a query has arrived."""
+        poll = select.poll()
+        for source in (self._listener, self._daemon, self._queries if for_query else None):
+            if source is not None:
+                poll.register(source, select.POLLIN)
+        timeout_ms = None if until_s == _NEVER else max(until_s - time.monotonic(), 0) * 1000
+        ready = dict(poll.poll(timeout_ms))
+        if self._daemon is not None and self._daemon.fileno() in ready:
+            self._receive(self._daemon)
+        elif self._listener.fileno() in ready:
+            self._accept()
+        return self._queries.fileno() in ready
+
+    def _accept(self) -> None:
+        """Hand everything to a new daemon. The server goes on until that daemon is ready."""
+        if self._daemon is not None:
+            self._disconnect()
+        self._daemon, _ = self._listener.accept()
+        self._daemon.settimeout(_SEND_TIMEOUT_S)
+        for path, inode in self._inodes.items():
+            self._send([messages.HOLD, path, inode], self._sockets[path])
+        if self._snapshot:
+            self._send([messages.SNAPSHOT], self._snapshot)
+        if self._server.error:
+            self._send([messages.ERROR, self._server.error])
+            self._server.error = ""
+        self._send([messages.END])
+
+    def _receive(self, daemon: socket.socket) -> None:
+        try:
+            words, descriptors = messages.receive(daemon)
+        except ConnectionResetError:
+            return  # the daemon has left a message unread; its own last ones are still to come
+        except OSError:
+            self._disconnect()
+            return
+        match words:
+            case [messages.HOLD, path, inode, *_]:
+                self._drop(path)
+                self._inodes[path], self._sockets[path] = inode, descriptors
+                for descriptor in descriptors:
+                    self._queries.register(descriptor, select.EPOLLIN)
+                return
+            case [messages.DROP, path, *_]:
+                self._drop(path)
+            case [messages.SNAPSHOT, *_]:
+                self._snapshot, descriptors = descriptors, self._snapshot
+            case [messages.COMMAND, *command]:
+                self._server.command = command
+            case [messages.PONG, *_]:
+                self._pong_s, self._away_from_s = time.monotonic(), _NEVER
+                self._server.stop()
+        messages.close_descriptors(descriptors)
+
+    def _send(self, words: list[str], descriptors: tuple[int, ...] = ()) -> None:
+        if self._daemon is not None:
+            try:
+                messages.send(self._daemon, words, descriptors)
+            except (BrokenPipeError, ConnectionResetError):
+                return  # the daemon's last messages are still to be read
+            except OSError:
+                self._disconnect()
+
+    def _disconnect(self) -> None:
+        assert self._daemon is not None
+        self._daemon.close()
+        self._daemon, self._away_from_s, self._next_check_s = None, 0.0, 0.0
+
+    def _drop(self, path: str) -> None:
+        if self._inodes.pop(path, None) is not None:
+            for descriptor in self._sockets.pop(path):
+                self._queries.unregister(descriptor)
+                os.close(descriptor)
+            self._server.stop()  # its sockets would keep the namespace alive
+
+    def _has_gateway(self) -> bool:
+        return () in self._sockets.values()
+
+
+def main(arguments: list[str]) -> None:
+    """Arguments: the descriptor of a listening socket, and the path and inode of its file."""
+    listener = socket.socket(fileno=int(arguments[0]))
+    listener.set_inheritable(False)
+    os.read(0, 1)  # the daemon first moves this process to the monitors' cgroup
+    if os.fork() == 0:
+        signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps the servers
+        _Holder(listener, *arguments[1:3]).run()

@@ -1,0 +1,152 @@
+"""The daemon's connection to the holder, and the holder's start."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import structlog
+
+from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
+from engine.adapters.worker_launcher import worker_command
+from engine.standby import messages
+from engine.standby.snapshot import StandbySnapshot, read_snapshot
+
+log = structlog.get_logger(__name__)
+
+_TIMEOUT_S: Final = 10.0
+_SEND_RETRY_S: Final = 0.01
+
+
+@dataclass(slots=True)
+class Inheritance:
+    """The state that the holder has kept from an earlier daemon.
+
+    inodes:   of all namespaces that it holds, by path.
+    sockets:  the resolvers' sockets in those that still exist.
+    """
+
+    inodes: dict[str, str] = field(default_factory=dict)
+    sockets: dict[str, list[socket.socket]] = field(default_factory=dict)
+    snapshot: StandbySnapshot = field(default_factory=StandbySnapshot)
+
+
+def adopt_holder(path: Path) -> tuple[socket.socket, Inheritance] | None:
+    """Connect to the holder of an earlier daemon; return None if there is none. Blocks."""
+    inheritance = Inheritance()
+    try:
+        with ExitStack() as undo:
+            connection = undo.enter_context(_connect(path))
+            while _receive_inheritance(connection, inheritance, undo):
+                pass
+            undo.pop_all()
+    except (OSError, msgspec.MsgspecError) as error:
+        if not isinstance(error, FileNotFoundError | ConnectionError):
+            log.warning("standby.not_adopted", reason=str(error))
+        dismiss_holder(path)
+        return None
+    connection.setblocking(False)  # noqa: FBT003  (it takes no keywords)
+    return connection, inheritance
+
+
+def start_holder(path: Path, cgroup: str) -> socket.socket:
+    """Start a holder, and return the connection to it. Blocks. Errors: OSError."""
+    dismiss_holder(path)
+    with ExitStack() as undo, socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
+        os.fchmod(listener.fileno(), 0o600)  # the file gets this mode
+        with _shorten(path) as address:
+            listener.bind(address)
+        undo.callback(dismiss_holder, path)
+        listener.listen()
+        connection = undo.enter_context(_connect(path))
+        arguments = str(listener.fileno()), str(path), messages.read_inode(str(path))
+        with subprocess.Popen(
+            worker_command("standby", *arguments),
+            cwd="/",
+            pass_fds=[listener.fileno()],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
+        ) as parent:
+            try:
+                if cgroup:
+                    move_to_cgroup(cgroup, parent.pid)
+            except OSError as error:
+                log.warning("standby.not_moved", cgroup=cgroup, reason=str(error))
+        if parent.returncode:
+            raise OSError(f"the standby process exited with the code {parent.returncode}")
+        undo.pop_all()
+    connection.setblocking(False)  # noqa: FBT003  (it takes no keywords)
+    return connection
+
+
+def dismiss_holder(path: Path) -> None:
+    """Remove the socket file, so that the holder exits as soon as it has no daemon."""
+    with suppress(OSError):
+        path.unlink()
+
+
+async def send_message(
+    connection: socket.socket, words: list[str], descriptors: tuple[int, ...] = ()
+) -> None:
+    """Send a message; the caller may close the descriptors meanwhile. Errors: OSError."""
+    copies = tuple(map(os.dup, descriptors))
+    try:
+        async with asyncio.timeout(_TIMEOUT_S):
+            while True:
+                with suppress(BlockingIOError):
+                    return messages.send(connection, words, copies)
+                await asyncio.sleep(_SEND_RETRY_S)
+    finally:
+        messages.close_descriptors(copies)
+
+
+def _receive_inheritance(
+    connection: socket.socket, inheritance: Inheritance, undo: ExitStack
+) -> bool:
+    """Receive a message; return False if it was the last."""
+    words, descriptors = messages.receive(connection)
+    try:
+        match words:
+            case [messages.HOLD, path, inode, *_]:
+                inheritance.inodes[path] = inode
+                if descriptors and messages.read_inode(path) == inode:
+                    inheritance.sockets[path] = [
+                        undo.enter_context(socket.socket(fileno=os.dup(descriptor)))
+                        for descriptor in descriptors
+                    ]
+            case [messages.SNAPSHOT, *_]:
+                inheritance.snapshot = read_snapshot(descriptors[0])
+            case [messages.ERROR, text, *_]:
+                log.warning("standby.failed", reason=text)
+    finally:
+        messages.close_descriptors(descriptors)
+    return words[0] != messages.END
+
+
+def _connect(path: Path) -> socket.socket:
+    with ExitStack() as undo, _shorten(path) as address:
+        connection = undo.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET))
+        connection.settimeout(_TIMEOUT_S)
+        connection.connect(address)
+        undo.pop_all()
+    return connection
+
+
+@contextmanager
+def _shorten(path: Path) -> Iterator[str]:
+    """Yield an address for a socket file, whose own path may exceed the limit of 107 bytes."""
+    directory = os.open(path.parent, os.O_PATH | os.O_CLOEXEC)
+    try:
+        yield f"/proc/self/fd/{directory}/{path.name}"
+    finally:
+        os.close(directory)

@@ -1,0 +1,57 @@
+"""The messages between a daemon and the holder, on a SOCK_SEQPACKET socket.
+
+A message is a verb and its arguments, separated by zero bytes, and may carry descriptors. The two
+sides may be of different releases, so each ignores verbs that it does not know.
+
+    hold PATH INODE   both ways: a network namespace, with its resolver's UDP and TCP sockets.
+                      The gateway's namespace has none.
+    drop PATH         to the holder
+    snapshot          both ways: a file in memory (see `snapshot.py`)
+    command WORD...   to the holder: the command line of the server
+    error TEXT        to a new daemon: why the server failed
+    end               to a new daemon: the holder has sent all that it holds
+    ping, pong        the holder asks whether the daemon's event loop runs
+"""
+
+from __future__ import annotations
+
+import array
+import os
+import socket
+
+HOLD, DROP, SNAPSHOT, COMMAND = "hold", "drop", "snapshot", "command"
+ERROR, END, PING, PONG = "error", "end", "ping", "pong"
+_MAX_BYTES = 65536
+_MAX_DESCRIPTORS = 8
+
+
+def send(connection: socket.socket, words: list[str], descriptors: tuple[int, ...] = ()) -> None:
+    """Send a message. Errors: OSError."""
+    rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", descriptors))
+    connection.sendmsg([os.fsencode("\0".join(words))], [rights] if descriptors else [])
+
+
+def receive(connection: socket.socket) -> tuple[list[str], tuple[int, ...]]:
+    """Return a message's words and descriptors. Errors: OSError, also at the end."""
+    descriptors = array.array("i")
+    space = socket.CMSG_SPACE(_MAX_DESCRIPTORS * descriptors.itemsize)
+    data, controls, _, _ = connection.recvmsg(_MAX_BYTES, space, socket.MSG_CMSG_CLOEXEC)
+    if not data:
+        raise ConnectionAbortedError("the connection was closed")
+    for _, _, content in controls:
+        descriptors.frombytes(content)
+    return os.fsdecode(data).split("\0"), tuple(descriptors)
+
+
+def close_descriptors(descriptors: tuple[int, ...]) -> None:
+    """Close descriptors that a message has carried."""
+    for descriptor in descriptors:
+        os.close(descriptor)
+
+
+def read_inode(path: str) -> str:
+    """Return the inode number of a socket file or a mounted namespace; "" if there is none."""
+    try:
+        return str(os.stat(path).st_ino)
+    except OSError:
+        return ""

@@ -1,0 +1,76 @@
+"""The server: the process that does the daemon's part in the containers' traffic while it is away.
+
+It answers DNS queries from the daemon's last snapshot, forwards the others, and aborts the
+gateway's connections to silent nodes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import sys
+from collections.abc import Sequence
+from itertools import count
+from pathlib import Path
+
+from engine.adapters.network.dns_server import DnsServers
+from engine.core.networks.dns import DnsDirectory, Forward
+from engine.core.networks.dns_cache import AnswerCache
+from engine.standby.snapshot import ResolverSnapshot, read_snapshot
+from process.clock import SystemClock
+from process.lazy_imports import lazy_imports, load
+from process.logs import configure_logging
+from process.tasks import cancel
+
+with lazy_imports():
+    from engine.gateway.haproxy import dead_connections
+
+_DRAIN_TIMEOUT_S = 5.0
+
+
+def run(snapshot_descriptor: int, namespaces: Sequence[str]) -> None:
+    """Serve until standard input ends."""
+    configure_logging("error", "text")
+    asyncio.run(_serve(snapshot_descriptor, namespaces))
+
+
+async def _serve(snapshot_descriptor: int, namespaces: Sequence[str]) -> None:
+    snapshot, directory, servers = read_snapshot(snapshot_descriptor), DnsDirectory(), DnsServers()
+    for key, entries in snapshot.entries.items():
+        directory.put(key, entries)
+    watchers = []
+    for namespace in namespaces:
+        if namespace.startswith("/"):
+            watcher = _watch_gateway(Path(snapshot.gateway_directory), Path(namespace))
+            watchers.append(asyncio.create_task(watcher))
+            continue
+        udp, tcp, path = namespace.split(":", 2)
+        if (resolver := snapshot.resolvers.get(path)) is not None:
+            sockets = [socket.socket(fileno=int(descriptor)) for descriptor in (udp, tcp)]
+            await _start_resolver(servers, path, sockets, directory, resolver)
+    is_dismissed, loop = asyncio.Event(), asyncio.get_running_loop()
+    loop.add_reader(sys.stdin, is_dismissed.set)
+    await is_dismissed.wait()
+    loop.remove_reader(sys.stdin)
+    await cancel(*watchers)
+    await servers.drain(_DRAIN_TIMEOUT_S)
+
+
+async def _start_resolver(
+    servers: DnsServers,
+    path: str,
+    sockets: Sequence[socket.socket],
+    directory: DnsDirectory,
+    resolver: ResolverSnapshot,
+) -> None:
+    rotation, cache = count(), AnswerCache()
+
+    def handle_query(packet: bytes, over_tcp: bool) -> bytes | Forward | None:
+        return cache.answer(packet, directory, resolver.view, next(rotation), over_tcp=over_tcp)
+
+    await servers.serve(path, sockets, handle_query, lambda: resolver.upstreams)
+
+
+async def _watch_gateway(directory: Path, namespace: Path) -> None:
+    await load(dead_connections)
+    await dead_connections.watch_without_daemon(directory, namespace, SystemClock())

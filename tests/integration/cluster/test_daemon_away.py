@@ -1,0 +1,167 @@
+"""A node's traffic without its daemon, and without managers.
+
+The first host is the only manager. The tests watch the second, and the last one ends the swarm.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.integration.cluster.gateway import (
+    Connection,
+    ResponseCounts,
+    container_netns,
+    host_netns,
+    load_web,
+    needs_haproxy,
+    steady_requests,
+    wait_until_routed,
+)
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.leftovers import find_swarm_leftovers
+from tests.integration.cluster.services import wait_for_tasks
+from tests.integration.cluster.test_overlay import get_health, resolve
+from tests.integration.node.node import wait_until
+from tests.integration.node.standby import find_standby
+
+pytestmark = [needs_haproxy, pytest.mark.timeout(300)]
+
+HEARTBEAT = "60s"  # no task is replaced
+
+
+@pytest.fixture(scope="module")
+def client(swarm: Cluster) -> Path:
+    """Return the namespace of a container on the second host. Both workers have a task of `web`."""
+    manager, worker, _ = swarm
+    load_web(swarm, {"1": {}})
+    manager.docker("network", "create", "-d", "overlay", "--attachable", "front")
+    manager.docker(
+        "service", "create", "-d", "--name", "web", "--mode", "global", "--network", "front",
+        "--constraint", "node.role==worker", "-p", "8080:80", "--label", "skep.http.port=80",
+        "--label", "skep.ingress.health-port=9090", "--label", "skep.ingress.policy=local", "web:1",
+    )  # fmt: skip
+    wait_for_tasks(manager, "web", 2)
+    worker.docker("run", "-d", "--name", "client", "--network", "front", "busybox", "sleep", "1d")
+    namespace = container_netns(worker, "client")
+    wait_until(lambda: len(resolve(namespace, "tasks.web")) == 2, "both tasks to be known")
+    wait_until_routed(namespace, resolve(namespace, "web")[0], 80, "1")
+    return namespace
+
+
+@contextmanager
+def steady_lookups(namespace: Path) -> Iterator[list[tuple[int, int]]]:
+    """Collect the numbers of addresses of `web` and `tasks.web`; a time-out raises."""
+    results: list[tuple[int, int]] = []
+    stop = threading.Event()
+
+    def look_up() -> None:
+        while not stop.wait(0.02):
+            results.append((len(resolve(namespace, "web")), len(resolve(namespace, "tasks.web"))))
+
+    with ThreadPoolExecutor(1) as pool:
+        lookups = pool.submit(look_up)
+        try:
+            yield results
+        finally:
+            stop.set()
+            lookups.result()
+
+
+def wait_for_more(results: list[tuple[int, int]]) -> None:
+    count = len(results) + 5
+    wait_until(lambda: len(results) >= count, "more lookups", 30)
+
+
+def wait_for_more_responses(tallies: list[ResponseCounts]) -> None:
+    for tally in tallies:
+        count = tally.versions.total() + 10
+        wait_until(lambda t=tally, count=count: t.versions.total() >= count, "more responses", 30)
+
+
+def wait_until_daemon_answers_names(host: Host) -> None:
+    wait_until(lambda: not find_standby(host, "standby-server"), "the standby's server to end", 30)
+
+
+@pytest.mark.parametrize("fault", ["crash", "freeze", "stop"])
+def test_names_resolve_while_the_daemon_is_away(swarm: Cluster, client: Path, fault: str) -> None:
+    worker = swarm[1]
+
+    with steady_lookups(client) as results:
+        wait_for_more(results)
+        getattr(worker, fault)()
+        wait_for_more(results)
+        worker.thaw() if fault == "freeze" else worker.start()
+        wait_until_daemon_answers_names(worker)
+        wait_for_more(results)
+
+    assert (set(results), len(find_standby(worker))) == ({(1, 2)}, 1)
+
+
+def test_killed_holder_is_replaced(swarm: Cluster, client: Path) -> None:
+    worker = swarm[1]
+    (pid,) = find_standby(worker)
+
+    os.kill(pid, signal.SIGKILL)
+
+    def holds_sockets() -> bool:
+        pids = set(find_standby(worker)) - {pid}
+        return len(pids) == 1 and len(os.listdir(f"/proc/{pids.pop()}/fd")) >= 11
+
+    wait_until(holds_sockets, "a new holder with the sockets of two containers")
+    worker.freeze()
+    try:
+        assert len(resolve(client, "tasks.web")) == 2
+    finally:
+        worker.thaw()
+
+
+def test_gateway_survives_a_dead_peer_without_its_daemon(swarm: Cluster, client: Path) -> None:
+    _, worker, other = swarm
+    address = resolve(client, "web")[0]
+
+    with ExitStack() as stack:
+        tallies = [
+            stack.enter_context(steady_requests(Connection(client, address, 80), path))
+            for path in ("/", "/", "/?delay_ms=50")
+        ]
+        wait_for_more_responses(tallies)
+        worker.crash()
+        stack.callback(worker.start)
+        other.network.unplug(other.number)
+        stack.callback(other.network.plug, other.number)
+        wait_for_more_responses(tallies)
+
+    assert [tally.failures for tally in tallies] == [[], [], []]
+
+
+def test_restarted_daemon_works_without_managers_and_leaves_nothing(
+    swarm: Cluster, client: Path
+) -> None:
+    manager, worker, other = swarm
+    wait_until(lambda: len(resolve(client, "tasks.web")) == 2, "both tasks to be reached", 30)
+    address = resolve(client, "web")[0]
+    manager.crash()
+
+    with steady_requests(Connection(client, address, 80)) as tally:
+        with steady_lookups(client) as results:
+            worker.crash()
+            worker.start()
+            wait_until(lambda: get_health(host_netns(manager), worker) == (200, 1), "health")
+            wait_for_more(results)
+        other.network.unplug(other.number)
+        wait_until(lambda: len(resolve(client, "tasks.web")) == 1, "the probes to drop a task", 30)
+        wait_for_more_responses([tally])
+    worker.docker("swarm", "leave")
+
+    assert (set(results), tally.failures) == ({(1, 2)}, [])
+    wait_until(lambda: not find_standby(worker), "the standby to end")
+    assert [*find_swarm_leftovers(worker), *(worker.root / "exec").glob("standby*")] == []
