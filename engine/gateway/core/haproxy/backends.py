@@ -16,7 +16,6 @@ from ipaddress import ip_address
 from typing import Final
 
 from api.types.gateway import Side, TaskProtocol
-from engine.gateway.core.haproxy import trailers
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
 
@@ -37,7 +36,7 @@ _COMMON_OPTIONS: Final = (
 _SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error fail-check"
 # A busy task may miss the short time to connect, so only failed checks take it out of rotation.
 _REPEATABLE_SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error fastinter"
-_REPEATABLE_SETTINGS: Final = (
+REPEATABLE_SETTINGS: Final = (
     "retry-on conn-failure empty-response",
     "retries 5",
     "timeout connect 500ms",
@@ -65,13 +64,6 @@ def needs_trailer_filter(backend: str) -> bool:
 def is_repeatable_backend(backend: str) -> bool:
     """Return whether a backend sends a request again if its connection is lost."""
     return backend.endswith(REPEATABLE_SUFFIX)
-
-
-def list_backend_settings(backend: str) -> tuple[str, ...]:
-    """Return the lines of a backend's section, other than its servers."""
-    if is_repeatable_backend(backend):
-        return _REPEATABLE_SETTINGS
-    return (trailers.FILTER,) if needs_trailer_filter(backend) else ()
 
 
 def parse_slot_number(backend: str) -> int:

@@ -16,7 +16,12 @@ from msgspec import Struct
 
 from api.types.gateway import HTTP_PORT, HTTPS_PORT, LATENCY_BOUNDS_MS
 from engine.gateway.core.haproxy import cold_start, trailers
-from engine.gateway.core.haproxy.backends import build_servers, list_backend_settings
+from engine.gateway.core.haproxy.backends import (
+    REPEATABLE_SETTINGS,
+    build_servers,
+    is_repeatable_backend,
+    needs_trailer_filter,
+)
 from engine.gateway.core.haproxy.certificates import (
     CERTIFICATE_LIST,
     certificate_path,
@@ -98,7 +103,8 @@ def render_slot_file(slot: RouteSlot) -> str:
             )
     for backend, servers in build_servers(slot).items():
         lines.append(f"backend {backend}")
-        lines += list_backend_settings(backend)
+        lines += [trailers.FILTER] if needs_trailer_filter(backend) else []
+        lines += REPEATABLE_SETTINGS if is_repeatable_backend(backend) else ()
         lines += [f"server {name} {settings}" for name, settings in servers.items()]
     return "\n".join(lines) + "\n"
 
