@@ -21,6 +21,7 @@ from functools import partial
 from pathlib import Path
 
 from agent.adapters.unix_http import send_request
+from bench.gateway_faults import measure_daemon_away, measure_power_cut
 from bench.network_cluster import BenchCluster
 from bench.store import Report
 from tests.integration.cluster.gateway import (
@@ -35,7 +36,7 @@ from tests.integration.cluster.proxies import TRAEFIK
 from tests.integration.cluster.swarm import create_swarm
 from tests.integration.node.node import wait_until
 
-CASES = ("share", "judge", "force", "steady")
+CASES = ("share", "judge", "force", "steady", "power", "away")
 _PORT = 8080
 _REPLICAS = 3
 _TIMEOUT_S = 120
@@ -315,6 +316,8 @@ def main() -> int:
             "judge": partial(measure_auto_abort, cluster, report, options.rounds),
             "force": partial(measure_propagation, cluster, report, options.rounds),
             "steady": partial(measure_availability, cluster, report),
+            "power": partial(measure_power_cut, cluster, report),
+            "away": partial(measure_daemon_away, cluster, report),
         }
         for name in [options.only] if options.only else CASES:
             cases[name]()

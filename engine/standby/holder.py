@@ -54,13 +54,13 @@ class _Server:
             os.close(stdin)
 
     def check(self) -> None:
-        """Notice an exit of the process, and keep its last words."""
+        """Keep the end of the process's error output, and notice its exit."""
         if self.is_running:
+            start = max(os.fstat(self._stderr).st_size - _ERROR_BYTES, 0)
+            self.error = os.fsdecode(os.pread(self._stderr, _ERROR_BYTES, start)) or self.error
             poll = select.poll()
             poll.register(self._pipe, 0)
             if poll.poll(0):
-                start = max(os.fstat(self._stderr).st_size - _ERROR_BYTES, 0)
-                self.error = os.fsdecode(os.pread(self._stderr, _ERROR_BYTES, start)) or "killed"
                 self.stop()
 
     def stop(self) -> None:

@@ -13,6 +13,8 @@ from collections.abc import Sequence
 from itertools import count
 from pathlib import Path
 
+import structlog
+
 from engine.adapters.network.dns_server import DnsServers
 from engine.core.networks.dns import DnsDirectory, Forward
 from engine.core.networks.dns_cache import AnswerCache
@@ -24,6 +26,8 @@ from process.tasks import cancel
 
 with lazy_imports():
     from engine.gateway.haproxy import dead_connections
+
+log = structlog.get_logger(__name__)
 
 _DRAIN_TIMEOUT_S = 5.0
 
@@ -72,5 +76,8 @@ async def _start_resolver(
 
 
 async def _watch_gateway(directory: Path, namespace: Path) -> None:
-    await load(dead_connections)
-    await dead_connections.watch_without_daemon(directory, namespace, SystemClock())
+    try:
+        await load(dead_connections)
+        await dead_connections.watch_without_daemon(directory, namespace, SystemClock())
+    except Exception:  # names must still resolve; the next daemon logs this output
+        log.exception("standby.gateway_not_watched")

@@ -51,6 +51,22 @@ def test_name_alias_and_short_id_resolve_with_or_without_network_suffix(
     assert resolve(directory, name, AAAA) == ["fd00::2"]
 
 
+def test_restored_entries_last_until_their_network_is_known_again() -> None:
+    directory, view = DnsDirectory(), DnsView(networks=(("n", "front"),))
+    kept, gone = DnsEntry(("kept",), "10.0.0.2"), DnsEntry(("gone",), "10.0.0.3")
+    exited = DnsEntry(("exited",), "10.0.0.4")
+    directory.restore_overlay_entries(
+        {"n/kept": {"n": kept}, "n/gone": {"n": gone}, "container": {"n": exited}}
+    )
+    directory.drop_restored("other")
+    assert (directory.find(view, "gone"), directory.find(view, "exited")) == ([gone], [])
+
+    directory.put("n/kept", {"n": kept})
+    directory.drop_restored("n")
+
+    assert (directory.find(view, "kept"), directory.find(view, "gone")) == ([kept], [])
+
+
 def test_first_network_with_the_name_answers(directory: DnsDirectory) -> None:
     """A suffix selects another network, even if its name has dots."""
     assert resolve(directory, "db") == ["10.1.0.3"]
