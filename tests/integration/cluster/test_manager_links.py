@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import base64
 import os
+from pathlib import Path
 
 from tests.integration.cluster.host import Host
-from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
+from tests.integration.cluster.releases import THIRD_RELEASE, UpgradableHost, unpack_release
 from tests.integration.cluster.shaping import LinkShape
 from tests.integration.cluster.swarm import (
     ELECTION_TIMEOUT_S,
+    create_swarm,
     leader_of,
     wait_for_managers,
     write_with_retry,
@@ -66,6 +69,23 @@ def test_follower_that_is_cut_off_does_not_depose_the_leader(swarm: Cluster) -> 
     assert read_term(follower) == term
 
 
+def test_frequent_elections_are_a_finding(swarm: Cluster) -> None:
+    for _ in range(3):
+        leader, follower = split_leader(swarm)
+        term = read_term(follower)
+        leader.network.partition(leader.number)
+        try:
+            wait_until(
+                lambda f=follower, t=term: read_term(f) > t, "an election", ELECTION_TIMEOUT_S
+            )
+        finally:
+            leader.network.heal()
+        for host in swarm:
+            wait_for_managers(host, MANAGERS)
+
+    wait_until(lambda: "frequent-elections" in read_findings(follower), "the finding")
+
+
 def test_election_tick_keeps_the_leader_through_an_outage_also_after_a_restart(
     swarm: Cluster,
 ) -> None:
@@ -91,3 +111,31 @@ def test_election_tick_keeps_the_leader_through_an_outage_also_after_a_restart(
 
     write_with_retry(restarted, ELECTION_TIMEOUT_S)
     assert (read_term(restarted), count("raft.role")) == (term, roles)
+
+
+def test_older_follower_takes_large_writes_and_holds_back_the_ticks(tmp_path: Path) -> None:
+    with hosts_on_a_lan(2, UpgradableHost) as hosts:
+        first, second = hosts
+        first.program = second.program = unpack_release(THIRD_RELEASE, "0.3.0", tmp_path)
+        create_swarm(hosts, managers=2, heartbeat="5s")
+        second.change_release(None)
+        wait_for_managers(second, 2)
+        if leader_of(hosts) is first:
+            first.change_release(tmp_path)  # it hands leadership over
+            wait_for_managers(second, 2)
+        assert leader_of(hosts) is second
+        term = read_term(second)
+
+        with first.network.shaped(0, 1, shape=LinkShape(rate_bps=3_000_000)):
+            content = base64.b64encode(os.urandom(740_000))
+            second.docker("config", "create", "large", "-", stdin=content)
+
+        assert read_term(second) == term
+        second.skep("cluster", "update", "--election-tick=50", check=False)
+        assert second.get("/swarm")["Spec"]["Raft"]["ElectionTick"] == 10
+
+        first.change_release(None)
+        wait_for_managers(second, 2)
+        wait_until(lambda: second.get("/cluster/status")["Schema"] >= 4, "the newer schema")
+        second.skep("cluster", "update", "--election-tick=50")
+        assert second.get("/swarm")["Spec"]["Raft"]["ElectionTick"] == 50
