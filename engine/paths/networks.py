@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
@@ -21,6 +22,9 @@ from engine.paths.sockets import TunnelSockets
 
 log = structlog.get_logger(__name__)
 
+# Sockets also fail to open while a network is being removed or repaired.
+_FAILURES_TO_WARN = 3
+
 
 class _OpenNetwork(NamedTuple):
     record: NetworkRecord
@@ -37,7 +41,7 @@ class ProbedNetworks:
         self._sockets = sockets
         self._networks: dict[str, _OpenNetwork] = {}
         self._lost: set[str] = set()
-        self._errors: dict[str, str] = {}
+        self._failures: Counter[str] = Counter()
 
     @property
     def member_count(self) -> int:
@@ -63,7 +67,7 @@ class ProbedNetworks:
         }
         self._lost.clear()
         await sockets.close(id_ for id_ in sockets.network_ids if not mtus.get(id_))
-        self._errors = {id_: error for id_, error in self._errors.items() if id_ in records}
+        self._failures = Counter({id_: self._failures[id_] for id_ in records})
         for id_ in records.keys() - sockets.network_ids:
             mtus[id_] = await self._open(records[id_])
         networks = {
@@ -111,11 +115,11 @@ class ProbedNetworks:
                 record.id, self._env.namespaces.path(record.id), _list_vnis(record), mark
             )
         except SkepError as error:
-            if self._errors.get(record.id) != error.message:
+            self._failures[record.id] += 1
+            if self._failures[record.id] == _FAILURES_TO_WARN:
                 log.warning("paths.not_probed", network=record.name, error=error.message)
-            self._errors[record.id] = error.message
             return 0
-        self._errors.pop(record.id, None)
+        del self._failures[record.id]
         return self._sockets.read_mtu(record.id, _list_vnis(record))
 
 

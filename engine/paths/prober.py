@@ -122,9 +122,9 @@ class Prober:
         state, withdrawn = self._env.state, self._monitor.withdrawn
         if withdrawn != self._withdrawn:
             for key in withdrawn - self._withdrawn:
-                log.warning("path.failed", address=key.address, is_encrypted=key.is_encrypted)
+                log.info("path.withdrawn", address=key.address, is_encrypted=key.is_encrypted)
             for key in self._withdrawn - withdrawn:
-                log.info("path.cleared", address=key.address, is_encrypted=key.is_encrypted)
+                log.info("path.no_longer_withdrawn", address=key.address, is_encrypted=key.is_encrypted)
                 self._machines.pop(key, None)
             self._withdrawn = withdrawn
             self._must_apply.set()
@@ -132,6 +132,8 @@ class Prober:
         broken = sorted(self._monitor.list_broken(), key=lambda path: path.key)
         reports = tuple(filter(None, map(self._describe, broken)))
         if reports != state.broken_paths:
+            for report in set(reports) - set(state.broken_paths):
+                log.warning("path.broken", address=report.address, fault=report.fault.value)
             state.broken_paths = reports
             state.broken_paths_changed.notify()
         self._ticked.notify()

@@ -1,8 +1,8 @@
 """Schedule the probes of all paths within a fixed budget, and match the answers to them.
 
 Regular probes are sent together, in *rounds*. While the budget suffices, each round probes every
-path in use. Beyond that, the paths with recent traffic come first, the others take turns, and
-traffic replaces a probe.
+path in use. Beyond that, the paths with recent traffic come first, and the others take turns.
+Traffic counts as an answer, and sends its path to the end of the queue.
 """
 
 from __future__ import annotations
@@ -17,9 +17,10 @@ from engine.paths.core.path import Path, Probe
 from engine.paths.core.routes import PathKey, PathSpec
 
 ROUND_TICKS: Final = 4
-PATHS_PER_ROUND: Final = 100
+PATHS_PER_ROUND: Final = 40
 
 _BUSY_PATHS_PER_ROUND: Final = PATHS_PER_ROUND * 3 // 4
+_SIZE_CHECKS_PER_ROUND: Final = 8
 _UNUSED_ROUND_TICKS: Final = 12
 _BUSY_TICKS: Final = 600
 _TOKEN_LIFETIME_TICKS: Final = 50
@@ -137,8 +138,14 @@ class PathMonitor:
                 self._withdrawn[path] = None
                 self._busy[path] = self.tick
         self._resume_paths()
+        size_checks = 0
         for path in self._select_paths():
-            due.append((path, path.start_round(self.tick)))
+            probes = path.start_round(self.tick)
+            if probes and size_checks < _SIZE_CHECKS_PER_ROUND:
+                large_probes = path.check_sizes(self.tick)
+                size_checks += bool(large_probes)
+                probes += large_probes
+            due.append((path, probes))
             if path.sizes.limit_bytes:
                 self._limited[path] = None
             elif self._limited:
@@ -160,6 +167,7 @@ class PathMonitor:
             if (path := self._paths.get(key)) is not None:
                 path.on_traffic(self.tick)
                 self._busy[path] = self.tick
+                self._busy.move_to_end(path)
 
     def _resume_paths(self) -> None:
         for path in list(self._withdrawn):
@@ -173,26 +181,27 @@ class PathMonitor:
             return ()
         if len(self._used) <= PATHS_PER_ROUND:
             selected = dict.fromkeys(self._used)
+            self._used.rotate(-_SIZE_CHECKS_PER_ROUND)  # the first paths get the large probes
         else:
             selected = dict.fromkeys(self._take_busy_paths())
             count = PATHS_PER_ROUND - len(selected)
             selected |= dict.fromkeys(islice(self._used, count))
             self._used.rotate(-count)
         # An unused path takes part in every round only while its state is changing.
-        selected |= {path: None for path in self._unused if _is_changing(path)}
+        selected = {path: None for path in self._unused if _is_changing(path)} | selected
         self._round_at = self.tick + (ROUND_TICKS if selected else _UNUSED_ROUND_TICKS)
         if self.tick >= self._unused_round_at:
             self._unused_round_at = self.tick + _UNUSED_ROUND_TICKS
-            selected |= dict.fromkeys(self._unused)
+            selected = dict.fromkeys(self._unused) | selected
         return selected
 
     def _take_busy_paths(self) -> Iterator[Path]:
-        """Yield the next paths with recent traffic, unless that traffic has just proven them."""
+        """Yield the paths with recent traffic whose last probe or traffic is the oldest."""
         for path, heard_at in list(islice(self._busy.items(), _BUSY_PATHS_PER_ROUND)):
             self._busy.move_to_end(path)
             if self.tick - heard_at > _BUSY_TICKS and path not in self._withdrawn:
                 del self._busy[path]
-            elif self.tick - heard_at >= ROUND_TICKS:
+            else:
                 yield path
 
     def _register(self, path: Path, probe: Probe) -> tuple[int, Probe]:

@@ -90,11 +90,18 @@ class Path:
         self._next_route = 0
         if self._usual_spec is not self.spec:
             self._review_usual_probe()
-        if (usual := self._usual) is None:
-            return [Probe(self.spec.routes[0], ProbeKind.ECHO)]
-        if tick < self._size_due:
-            return [usual]
-        return [usual, *self._check_sizes(usual, tick)]
+        return [self._usual or Probe(self.spec.routes[0], ProbeKind.ECHO)]
+
+    def check_sizes(self, tick: int) -> list[Probe]:
+        """Return the large probes that are due. Call it after `start_round` has returned probes."""
+        usual = self._usual
+        if usual is None or self.is_failed or tick < self._size_due:
+            return []
+        if self.sizes.full_bytes != usual.route.mtu:
+            self.sizes = SizeSearch(usual.route.mtu)
+        sizes = self.sizes.start_attempt()
+        self._size_due = tick + (self._timeout if sizes else _SIZE_CHECK_TICKS)
+        return [usual._replace(size_bytes=size) for size in sizes]
 
     def check_timeouts(self, tick: int) -> list[Probe]:
         """Return a burst over other routes if a probe is overdue; fail after several."""
@@ -171,10 +178,3 @@ class Path:
             for number in range(first, first + count)
             for kind in ProbeKind
         ]
-
-    def _check_sizes(self, usual: Probe, tick: int) -> list[Probe]:
-        if self.sizes.full_bytes != usual.route.mtu:
-            self.sizes = SizeSearch(usual.route.mtu)
-        sizes = self.sizes.start_attempt()
-        self._size_due = tick + (self._timeout if sizes else _SIZE_CHECK_TICKS)
-        return [usual._replace(size_bytes=size) for size in sizes]
