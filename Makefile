@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
+.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -147,6 +147,10 @@ bench-scale: environment ## measure the managers with up to 10,000 simulated age
 bench-networks: environment ## measure overlay networks, on hosts in namespaces; ARGS=--help
 	@packaging/system_packages.sh bench
 	$(BIN)/python -m bench.swarm_networks $(ARGS)
+
+bench-paths: environment ## measure the probes between nodes: a lost node, and their CPU time; ARGS=--help
+	@packaging/system_packages.sh bench
+	$(BIN)/python -m bench.paths $(ARGS)
 
 bench-upgrade: environment ## upgrade a cluster of the first release under load, and measure it
 	@packaging/system_packages.sh bench

@@ -59,7 +59,7 @@ class ProbedNetworks:
         records = {
             record.id: record
             for record in list_overlay_networks(env)
-            if (state := get_network_state(env, record)).is_open and state.peers.has_nodes
+            if _has_tunnels_to_peers(get_network_state(env, record))
         }
         mtus = {
             id_: sockets.read_mtu(id_, _list_vnis(records[id_]))
@@ -121,6 +121,10 @@ class ProbedNetworks:
             return 0
         del self._failures[record.id]
         return self._sockets.read_mtu(record.id, _list_vnis(record))
+
+
+def _has_tunnels_to_peers(state: NetworkState) -> bool:
+    return state.is_open and state.peers.has_nodes
 
 
 def _list_vnis(record: NetworkRecord) -> list[int]:

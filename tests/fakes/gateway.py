@@ -12,9 +12,7 @@ from engine.gateway.core.route import ProxyRoute
 from engine.ports.overlay import NftTransaction
 from tests.fakes.overlay import FakeNftRunner
 
-_COMMAND = re.compile(
-    r"^(add|delete) (table|element) inet (\S*gateway\S*)(?: (\S+) \{ (.*) \})?$", re.M
-)
+_COMMAND = re.compile(r"^(add|delete) (table|element) inet (\S+)(?: (\S+) \{ (.*) \})?$", re.M)
 
 
 class FakeProxy:
@@ -74,16 +72,19 @@ class FakeProxy:
 
 
 class FakeTables(FakeNftRunner):
-    """Keeps the elements of the gateway's tables, and refuses to delete a missing one."""
+    """Keeps the elements of the tables that match `names`, and refuses to delete a missing one."""
 
-    def __init__(self) -> None:
+    def __init__(self, names: str = "gateway") -> None:
         super().__init__()
+        self._names = re.compile(names)
         self.tables: dict[tuple[str, str], dict[str, str]] = {}
 
     async def run(self, key: str, namespace_path: str, text: str) -> None:
         await super().run(key, namespace_path, text)
         tables = {table_key: dict(elements) for table_key, elements in self.tables.items()}
         for command, kind, table, name, elements in _COMMAND.findall(text):
+            if not self._names.search(table):
+                continue
             table_key = namespace_path, table
             if kind == "table":
                 tables.pop(table_key, None)

@@ -12,6 +12,7 @@ from engine.overlay.zero_weight import GRACE_PERIOD_TICKS, reset_zero_weight_con
 from engine.paths.core.routes import PathKey
 from engine.paths.withdraw import TargetWithdrawal
 from engine.ports.flows import FlowKind
+from tests.fakes.gateway import FakeTables
 from tests.unit.engine.gateway.test_gateway import WEB, Node, member, network
 
 NODE_2 = PathKey("192.0.2.2", is_encrypted=False)
@@ -23,6 +24,7 @@ PORTS = (PortConfig(Protocol="tcp", PublishedPort=8080, TargetPort=81),)
 async def node():
     """Yield a node that knows t1 and t2 on node 2, and t3 and t4 on node 3."""
     new_node = Node()
+    new_node.tables = FakeTables("gateway|vip")
     await new_node.boot()
     networks = (
         network(0, replace(SERVICE, addresses=(), ports=PORTS, http=None)),

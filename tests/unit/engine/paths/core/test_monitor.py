@@ -19,6 +19,8 @@ SECOND = 10  # ticks
 
 @dataclass
 class Link:
+    """The way to a peer and back."""
+
     is_up: bool = True
     round_trip_ticks: int = 1
     loss: float = 0  # in each direction
