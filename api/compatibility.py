@@ -299,6 +299,11 @@ CORRECTIONS: Final = (
         "is refused in place of a working one",
     ),
     _for_all_levels(
+        "a node that has lost its connection",
+        "is `Ready`, and after 6 s `Down`",
+        "is `Disconnected`, and after 12.5 s `Down`, or later with `--dispatcher-heartbeat`",
+    ),
+    _for_all_levels(
         "a command that would lock its sender out",
         "is refused only for `access apply` and `grant rm`",
         "needs `--force`",

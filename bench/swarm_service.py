@@ -25,7 +25,7 @@ _PAUSE_S, _PAUSE_WITH_MANY_S = 0.005, 0.05
 class Service:
     """One service of a swarm, and its tasks as the API shows them."""
 
-    def __init__(self, swarm: Swarm, replicas: int) -> None:
+    def __init__(self, swarm: Swarm, replicas: int, restart_delay_s: int = 0) -> None:
         self._swarm = swarm
         self.api = Connection(swarm.socket)
         spec = {
@@ -33,7 +33,7 @@ class Service:
             "TaskTemplate": {
                 "ContainerSpec": {"Image": "busybox", "Command": ["sh", "-c", _COMMAND]},
                 "Networks": [{"Target": "host"}],
-                "RestartPolicy": {"Condition": "any", "Delay": 0},
+                "RestartPolicy": {"Condition": "any", "Delay": restart_delay_s * 10**9},
             },
             "Mode": {"Replicated": {"Replicas": replicas}},
             "UpdateConfig": {"Parallelism": 1, "Delay": 0},
@@ -99,9 +99,9 @@ class Service:
 
 
 @contextmanager
-def running_service(swarm: Swarm, replicas: int) -> Iterator[Service]:
+def running_service(swarm: Swarm, replicas: int, restart_delay_s: int = 0) -> Iterator[Service]:
     """Yield a service whose tasks all run."""
-    service = Service(swarm, replicas)
+    service = Service(swarm, replicas, restart_delay_s)
     service.until(lambda: len(service.running()) == replicas, replicas)
     yield service
     service.remove()

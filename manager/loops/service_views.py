@@ -18,6 +18,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.rollout import RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
+from manager.core.orchestrator.anchors import find_anchors
 from manager.core.orchestrator.blocked_update import explain_blocked_update
 from manager.core.orchestrator.draft import slot_order
 from manager.core.orchestrator.immediate import is_rushed
@@ -87,6 +88,7 @@ def build_service_view(
         waits_for_ports=is_guarded and any(port.Protocol in ("", "tcp") for port in ports),
         pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
         has_claims=has_claims(view, service),
+        anchored_task_ids=frozenset(find_anchors(view, tasks)),
         omitted=omitted,
     )
 

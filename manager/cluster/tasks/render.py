@@ -13,6 +13,7 @@ from manager.core.dispatcher.network_members import gets_traffic
 from manager.core.dispatcher.node_status import is_disconnected, is_unreachable
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task as StoredTask
+from manager.core.orchestrator.anchors import find_anchors
 from manager.core.orchestrator.update_reasons import get_blocked_reason
 from manager.core.orchestrator.view import is_refused_by_scheduler, is_temporarily_down
 from manager.core.store.query import View
@@ -83,14 +84,19 @@ def get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
         return replace(task.status, Err=error) if error else task.status
     name = node.display_name
     reason = f"node {name} is down, and the task fits no other node"
-    if node.is_serving and gets_traffic(view, task):
-        is_replaced = task.slot and any(
-            other.id != task.id and other.desired_state <= TaskState.RUNNING
-            for other in view.tasks.by(slot=slot_key(task.service_id, task.slot))
-        )
-        reason = f"node {name} is down" if is_replaced else reason
-        reason += "; its container keeps its traffic for now"
+    if node.is_serving and task.slot and gets_traffic(view, task):
+        reason = f"node {name} is down{_explain_stay(view, task)}; its container keeps its traffic"
     return replace(task.status, State=TaskState.PENDING, Err=reason)
+
+
+def _explain_stay(view: View, task: StoredTask) -> str:
+    """Return why a task of a down node has no replacement; "" if it has one."""
+    others = view.tasks.by(slot=slot_key(task.service_id, task.slot))
+    if any(other.id != task.id and other.desired_state <= TaskState.RUNNING for other in others):
+        return ""
+    if anchor := find_anchors(view, [task]).get(task.id):
+        return f", and the task shares a network with {anchor.slot_name}, which cannot leave it"
+    return ", and the task fits no other node"
 
 
 def _describe_lost_session(node: Node | None) -> str:

@@ -39,6 +39,7 @@ STOP_TIMEOUT_NS = 60 * SECOND_NS
 """The minimum time that a replacement waits for an old task that does not stop."""
 
 _STOP_MARGIN_NS = 30 * SECOND_NS
+_ANCHOR_POLL_NS = 5 * SECOND_NS
 
 MAX_RESTART_HISTORY = 1000
 """Restart times kept for `--restart-window`. A higher `--restart-max-attempts` is never reached."""
@@ -78,7 +79,9 @@ def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
             has_live_task = True
             continue
         if may_stand_in(draft, task) and not has_healthy_successor(draft, tasks):
-            if not has_live_task and not _has_failover_failed(draft, task, tasks[-1]):
+            if task.id in draft.view.anchored_task_ids:
+                draft.wake_at(draft.now_ns + _ANCHOR_POLL_NS)  # its anchor is of another service
+            elif not has_live_task and not _has_failover_failed(draft, task, tasks[-1]):
                 reschedule(draft, task, TaskState.READY, task.id)
             has_live_task = True
             continue

@@ -53,6 +53,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     pinned_task_ids:     the pending tasks that can only run on the node that they should leave.
     has_claims:          the service follows a claim, so its tasks cannot leave their nodes.
     cut_off:             the nodes whose tasks other nodes cannot reach now.
+    anchored_task_ids:   the tasks that must stay on a down node that serves (anchors.py).
     omitted:             the slots whose tasks are not in `tasks`; None if the view has all tasks.
     """
 
@@ -79,6 +80,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     pinned_task_ids: frozenset[str] = frozenset()
     has_claims: bool = False
     cut_off: CutOffNodes = NONE_CUT_OFF
+    anchored_task_ids: frozenset[str] = frozenset()
     omitted: OmittedSlots | None = None
 
 

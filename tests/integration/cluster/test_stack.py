@@ -163,10 +163,10 @@ def test_drained_node_is_emptied_and_only_labelled_services_rebalance(
 
 
 def test_leader_crash_reschedules_tasks_and_its_return_leaves_no_duplicates(stack: Cluster) -> None:
-    """The leader's slots are filled on other nodes, except those constrained to its node."""
+    """The leader's slots are filled on other nodes, unless they share its node with `db`."""
     leader = leader_of(stack)
     others = [host for host in stack if host is not leader]
-    lost = Counter(["shop_monitor"]) + Counter(["shop_db.1"] if leader is stack[1] else [])
+    lost = slots([leader]) if leader is stack[1] else Counter(["shop_monitor"])
 
     leader.crash()
 

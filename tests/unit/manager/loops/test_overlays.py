@@ -28,7 +28,7 @@ from api.types.node_health import BrokenPath, PathFault
 from api.types.objects import Driver
 from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService, probe_partner_id
 from api.types.services import ServiceSpec
-from api.types.tasks import UNHEALTHY, TaskState, TaskStatus
+from api.types.tasks import UNHEALTHY, Placement, TaskState, TaskStatus
 from manager.cluster.attachments import AttachmentRequest, NotAttachable, attach, prune_attachments
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.networks.inspect import inspect_network
@@ -345,6 +345,31 @@ async def test_tasks_of_a_down_node_keep_their_traffic_until_they_are_replaced()
         await cluster.settle(is_replaced)
 
         assert old.id in view.networks["net"][0]  # the absent node may still send to it
+
+
+async def test_task_stays_on_a_down_node_beside_a_task_that_cannot_leave() -> None:
+    """That task could not answer a replacement, whose address its node never learns."""
+    async with overlay_harness() as harness:
+        cluster = harness.cluster
+        hostname = cluster.cluster.node("w2").description.Hostname
+        on_w2 = Placement(Constraints=[f"node.hostname=={hostname}"])
+        web_id = await cluster.create(on_net(2))
+        await cluster.settle(lambda: len(cluster.running(web_id)) == 2)
+        db_id = await cluster.create(
+            replace(spec(replicas(1), Networks=[NET], Placement=on_w2), Name="db")
+        )
+        await cluster.settle(lambda: len(cluster.running(db_id)) == 1)
+        (web,) = [task for task in cluster.running(web_id) if task.node_id == "w2"]
+        cluster.agents["w2"].holds_stops = True
+
+        await cluster.cluster.change_node("w2", partial(mark_down, is_serving=True))
+        for _ in range(20):
+            await cluster.settle(true_on_second_call())
+        assert len(cluster.tasks(web_id)) == 2
+        assert "shares a network with db.1" in task_to_api(web, cluster.store.view()).Status.Err
+        await cluster.cluster.change_node("w2", mark_unreachable)
+
+        await cluster.settle(lambda: [t.node_id for t in cluster.running(web_id)] == ["w1"] * 2)
 
 
 @pytest.mark.parametrize(
