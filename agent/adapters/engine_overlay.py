@@ -12,12 +12,13 @@ import structlog
 
 from agent.core.addresses import Interface
 from agent.overlay.mtu import diagnose_mtu
+from api.addresses import overlaps
 from api.node_networks import is_node_local
 from api.types.cluster_networks import ClusterNetwork
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport, HostCertificate
 from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
-from engine.networks.record import SWARM
+from engine.networks.record import SWARM, NetworkRecord
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.connections import CountingState, count_connections, stop_counting_host
 from engine.overlay.encryption import is_rekeying_due, set_keys
@@ -41,7 +42,7 @@ _DRIVER = "overlay"
 
 
 class EngineOverlay:
-    """Implements `OverlayDataPlane`. With `list_interfaces`, it logs MTUs that are too large."""
+    """Implements `OverlayDataPlane`. With `list_interfaces`, it logs networks that do not fit."""
 
     def __init__(
         self,
@@ -84,8 +85,7 @@ class EngineOverlay:
             is_new = self._env.store.find(record.id) is None
             await put_overlay(self._env, record)
             if is_new and self._list_interfaces is not None:
-                for problem in diagnose_mtu([record], await self._list_interfaces()):
-                    log.warning("overlay.mtu_too_large", reason=problem)
+                _log_misfits(record, await self._list_interfaces())
         elif is_node_local(network.Spec):
             await swarm_scope.ensure_instance(self._env.networks, network)
 
@@ -174,3 +174,15 @@ class EngineOverlay:
         """Retry the gateway operations that have failed."""
         if self._env.state.gateway is not None:
             await self._env.state.gateway.repair()
+
+
+def _log_misfits(network: NetworkRecord, interfaces: Sequence[Interface]) -> None:
+    for problem in diagnose_mtu([network], interfaces):
+        log.warning("overlay.mtu_too_large", reason=problem)
+    addresses = [str(address) for interface in interfaces for address in interface.addresses]
+    for subnet in network.subnets:
+        if overlaps(subnet.subnet, addresses):
+            reason = "it hides this machine's own network from containers: see `skep status`"
+            log.warning(
+                "overlay.subnet_overlaps", network=network.name, subnet=subnet.subnet, reason=reason
+            )

@@ -499,14 +499,7 @@ class SwarmNode:
         # A worker may advertise the same address as a manager behind the same NAT.
         if address != self.state.advertise or not self.status.is_manager:
             return address
-        # The machine may have lost the address that it had at `init` or `join`, so fall back to
-        # the listen address after a session error.
-        is_direct = split_host_port(address, 0) == (
-            self.state.local,
-            split_host_port(self.state.listen, 0)[1],
-        )
-        if is_direct and not self._session_error:
-            return address
+        # The machine may lose its advertised address, and a connection to that would hang.
         return local_address(self.state.listen)
 
     def _list_dial_addresses(self) -> list[str]:

@@ -60,7 +60,7 @@ async def _build_default_bridge(env: NetworksEnv, stored: NetworkRecord | None) 
     if settings.bip6:
         subnets.append(_parse_bip(settings.bip6, settings.fixed_cidr_v6))
     elif settings.ipv6:
-        subnets.append(_choose_ipv6_subnet(env, stored))
+        subnets.append(await _choose_ipv6_subnet(env, stored))
     return msgspec.structs.replace(
         base,
         bridge=settings.bridge,
@@ -141,16 +141,19 @@ async def _choose_ipv4_subnet(env: NetworksEnv, stored: NetworkRecord | None) ->
     return SubnetRecord(subnet=subnet, gateway=first_address(subnet), ip_range=settings.fixed_cidr)
 
 
-def _choose_ipv6_subnet(env: NetworksEnv, stored: NetworkRecord | None) -> SubnetRecord:
+async def _choose_ipv6_subnet(env: NetworksEnv, stored: NetworkRecord | None) -> SubnetRecord:
     """Choose the IPv6 subnet: `--fixed-cidr-v6`, else the previous subnet, else a free one."""
     fixed_cidr = env.settings.current.fixed_cidr_v6
     if fixed_cidr:
         return SubnetRecord(subnet=fixed_cidr, gateway=first_address(fixed_cidr))
     previous = [subnet for subnet in (stored.subnets if stored else ()) if ":" in subnet.subnet]
-    used_subnets = [
+    if previous:
+        return previous[0]
+    used_subnets = await env.links.list_host_subnets([env.settings.current.bridge])
+    used_subnets += [
         subnet.subnet for network in env.store.whole.all() for subnet in network.subnets
     ]
-    return previous[0] if previous else allocate_subnet(env, 6, used_subnets)
+    return allocate_subnet(env, 6, used_subnets)
 
 
 def _parse_bip(bip: str, ip_range: str) -> SubnetRecord:

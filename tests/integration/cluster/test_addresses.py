@@ -223,6 +223,7 @@ def test_only_manager_follows_its_address(start_hosts: StartHosts) -> None:
     init_swarm(manager, "--listen-addr", "eth0")
     join(worker, manager, "worker")
     serve_on(manager, manager)
+    container = manager.docker("ps", "-q").stdout
 
     move(manager, manager.address, "10.231.0.101")
 
@@ -234,6 +235,7 @@ def test_only_manager_follows_its_address(start_hosts: StartHosts) -> None:
     edit_node_file(worker, manager.address, "10.231.0.101")
     wait_for_address(manager, worker, worker.address)
     wait_for_page(host_netns(worker), worker.address, 8080)
+    assert manager.docker("ps", "-q").stdout == container
     wait_for_problems(manager)
 
 
@@ -264,6 +266,7 @@ def test_given_address_is_kept_and_reported(start_hosts: StartHosts) -> None:
     assert manager.address in wait_for_problems(manager, "address-lost")["address-lost"]
     assert "no longer has the node's address" in manager.skep("doctor", check=False)
     assert manager.info()["NodeAddr"] == manager.address
+    assert "node.disconnected" not in manager.log.read_text()
 
     edit_node_file(manager, manager.address, "10.231.0.101")
     wait_for_address(manager, manager, "10.231.0.101")
