@@ -61,15 +61,17 @@ def find_sources(
         advertise=advertise_name,
         data_path=data_path_name,
         is_automatic=is_automatic,
+        local_data_path=chosen.data_path if _find_interface(host, chosen.data_path) else "",
     )
 
 
 def list_lost_addresses(state: SavedNodeState, addresses: Collection[str]) -> list[str]:
     """Return the node's addresses that the machine once had, and has no more."""
     sources, advertise = state.sources, _get_host(state.advertise)
+    local_addresses = state.local, sources.local_data_path
     own = [
         advertise if sources.advertise or advertise == state.local else "",
-        state.data_path if sources.data_path or state.data_path == state.local else "",
+        state.data_path if sources.data_path or state.data_path in local_addresses else "",
         _get_host(state.listen),
     ]
     return [

@@ -114,10 +114,11 @@ _INVALID_DEFAULT_ADVERTISE = (
 
 
 def choose_addresses(
-    host_interfaces: HostInterfaces, listen: str, advertise: str, data_path: str
+    host_interfaces: HostInterfaces, listen: str, advertise: str, data_path: str, source: str = ""
 ) -> NodeAddresses:
     """Resolve `--listen-addr`, `--advertise-addr` and `--data-path-addr`; "" means unset.
 
+    source:  for a join, the address from which the machine reaches the managers.
     Errors:  BadAddress, NoSystemAddress, AmbiguousAddress, AmbiguousInterface.
     """
     listen_host, port = _resolve_listen(host_interfaces, listen)
@@ -126,7 +127,7 @@ def choose_addresses(
         listen=join_host_port(str(listen_host), port),
         advertise=join_host_port(str(host), advertised_port),
         data_path=_resolve_data_path(host_interfaces, data_path),
-        local=_choose_local_address(host_interfaces, listen_host, host),
+        local=_choose_local_address(host_interfaces, listen_host, host, source),
     )
 
 
@@ -197,9 +198,9 @@ def _resolve_host(host_interfaces: HostInterfaces, host: str, error_message: str
 
 
 def _choose_local_address(
-    host_interfaces: HostInterfaces, listen: Address, advertise: Address
+    host_interfaces: HostInterfaces, listen: Address, advertise: Address, source: str
 ) -> str:
-    """Return an IP address of this machine: the listen, advertise or system address."""
+    """Return an IP address of this machine: the listen, advertise, source or system address."""
     if not listen.is_unspecified:
         return str(listen)
     if advertise.is_loopback or any(
@@ -207,7 +208,7 @@ def _choose_local_address(
     ):
         return str(advertise)
     try:
-        return str(detect_system_address(host_interfaces))
+        return source or str(detect_system_address(host_interfaces))
     except BadAddress as error:
         raise BadAddress(_LISTEN_REQUIRED) from error
 

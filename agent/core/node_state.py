@@ -28,13 +28,15 @@ class AddressSources(Struct, frozen=True, kw_only=True, rename="camel"):
     """The interface that each of the node's addresses follows; "" for an address that is fixed.
 
     Releases up to 0.3.0 did not record this, so all their addresses count as fixed.
-    is_automatic:  the user named neither the advertised address nor its interface.
+    is_automatic:     the user named neither the advertised address nor its interface.
+    local_data_path:  the data path address if the machine had it; "" if it is a NAT router's.
     """
 
     listen: str = ""
     advertise: str = ""
     data_path: str = ""
     is_automatic: bool = False
+    local_data_path: str = ""
 
     @property
     def has_interface(self) -> bool:

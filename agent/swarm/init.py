@@ -144,7 +144,11 @@ async def _force_new_cluster(env: SwarmEnv, current_node: SwarmNode, state: Save
     await current_node.stop()
     if not state.data_path:
         old = current_node.state
-        sources = msgspec.structs.replace(state.sources, data_path=old.sources.data_path)
+        sources = msgspec.structs.replace(
+            state.sources,
+            data_path=old.sources.data_path,
+            local_data_path=old.sources.local_data_path,
+        )
         state = msgspec.structs.replace(state, data_path=old.data_path, sources=sources)
     node = await env.new_node(state)
     env.membership.node = node

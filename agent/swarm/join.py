@@ -32,13 +32,13 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
         _validate(request)
         remotes = tuple(map(parse_remote_address, request.RemoteAddrs))
         host_interfaces = await env.host_interfaces()
-        advertise = request.AdvertiseAddr
+        advertise, source = request.AdvertiseAddr, await env.find_source_address(remotes)
         if not advertise and not host_interfaces.default_advertise:
             # Advertise the source address of the route to the managers: they can most likely
             # reach it.
-            advertise = await env.find_source_address(remotes)
+            advertise = source
         addresses = choose_addresses(
-            host_interfaces, request.ListenAddr, advertise, request.DataPathAddr
+            host_interfaces, request.ListenAddr, advertise, request.DataPathAddr, source
         )
         sources = find_sources(
             host_interfaces,

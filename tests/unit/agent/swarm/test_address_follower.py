@@ -84,6 +84,16 @@ async def test_given_address_stays_and_is_reported_until_it_returns(harness: Swa
     assert await check(harness) == (before, [])
 
 
+async def test_lost_data_path_address_is_reported(harness: SwarmHarness) -> None:
+    set_interfaces(harness, eth0="10.0.0.9", wg0="10.9.0.1")
+    await init(harness.env, SwarmInitRequest(AdvertiseAddr="eth0", DataPathAddr="10.9.0.1"))
+    set_interfaces(harness, eth0="10.0.0.9", wg0="10.9.0.2")
+
+    _, (problem,) = await check(harness)
+
+    assert "no longer has the node's address 10.9.0.1" in problem
+
+
 async def test_address_of_a_nat_router_is_no_problem(harness: SwarmHarness) -> None:
     harness.file.state = SavedNodeState(listen="0.0.0.0:2377", advertise=SELF, local="192.168.0.2")
     set_interfaces(harness, eth0="192.168.0.3")

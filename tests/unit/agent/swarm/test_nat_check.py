@@ -35,6 +35,16 @@ async def test_refusal_names_the_flag_and_leaves_nothing(harness: SwarmHarness) 
     assert harness.certificates.requests == []
 
 
+async def test_named_flag_is_enough_for_a_machine_with_two_addresses(harness: SwarmHarness) -> None:
+    await join(harness.env, replace(JOIN, AdvertiseAddr=PUBLIC))
+
+    assert harness.file.state is not None
+    assert (harness.file.state.advertise, harness.file.state.local) == (
+        f"{PUBLIC}:2377",
+        "10.0.0.9",
+    )
+
+
 @pytest.mark.parametrize("flag", ["AdvertiseAddr", "DataPathAddr"])
 async def test_given_address_is_not_checked(harness: SwarmHarness, flag: str) -> None:
     harness.seen_by[REMOTE] = SourceAddress(PUBLIC, (REMOTE,))

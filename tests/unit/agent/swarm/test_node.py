@@ -61,7 +61,7 @@ class NodeHarness:
                 launcher=self.launcher,
                 relays=FakeRelays(),
                 watch_disks=follow_no_events,
-                dispatchers=FakeDispatchers({REMOTE: self.leader, "10.0.0.9:2377": self.leader}),
+                dispatchers=FakeDispatchers({REMOTE: self.leader, "127.0.0.1:2377": self.leader}),
                 clock=self.clock,
                 random=lambda: 0.0,
                 describe=self._describe,
