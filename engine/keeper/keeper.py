@@ -32,7 +32,11 @@ class Part(StrEnum):
     IPSEC = "the IPsec states and policies"
 
 
-_FIREWALL_PARTS: Final = frozenset({Part.TABLES, Part.ACCEPT_RULES})
+# Accept rules are also added to chains that never had them, which restores nothing.
+_EVENTS: Final = {
+    Part.TABLES: "firewall.restored",
+    Part.ACCEPT_RULES: "firewall.foreign_chains_opened",
+}
 # One command causes many notifications, so each repair waits for the rest.
 _SETTLE_S: Final = 0.02
 # Firewalls add their rules one at a time, and each check reads the whole ruleset.
@@ -47,7 +51,10 @@ class Keeper:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._changed = {part: asyncio.Event() for part in Part}
-        self._histories = {part: RepairHistory() for part in Part}
+        # A firewall that refuses our accept rules may let the bridges through by its own.
+        self._histories = {
+            part: RepairHistory(is_error=part is not Part.ACCEPT_RULES) for part in Part
+        }
         self._unwatched: list[NodeProblem] = []
         self._tasks: list[asyncio.Task[Never]] = []
 
@@ -95,8 +102,7 @@ class Keeper:
             to_log = [name for name in restored if not history.is_contested(name)]
             history.record(restored, failed, self._clock.now_s())
             if to_log:
-                event = "firewall.restored" if part in _FIREWALL_PARTS else "network.restored"
-                log.warning(event, objects=to_log)
+                log.warning(_EVENTS.get(part, "network.restored"), objects=to_log)
             if contested := [name for name in to_log if history.is_contested(name)]:
                 log.warning("network.contested", objects=contested)
             if failed and failed != last_failed:

@@ -28,7 +28,8 @@ class _Streak(NamedTuple):
 class RepairHistory:
     """The recent repairs of one kind of kernel state. Objects are named as in messages."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_error: bool) -> None:
+        self._is_error = is_error
         self._streaks: dict[str, _Streak] = {}
         self._failed: Mapping[str, str] = {}
         self._failure_count = 0
@@ -61,8 +62,9 @@ class RepairHistory:
             for name, reason in sorted(self._failed.items()):
                 yield NodeProblem(
                     reason="network-state-lost",
-                    message=f"another program has changed {name}, and Skep cannot restore it: "
-                    f"{reason}. Skep keeps trying",
+                    message=f"Skep cannot restore {name}: {reason}. It keeps trying; look for a "
+                    "firewall or network manager that has changed or locked it",
+                    is_error=self._is_error,
                 )
         for name, streak in sorted(self._list_streaks(now_s)):
             if streak.length >= CONTESTED_STREAK:
@@ -70,6 +72,7 @@ class RepairHistory:
                     reason="network-state-contested",
                     message=f"another program keeps changing {name}, and Skep keeps restoring it: "
                     "set the host's firewall or network manager to leave it alone",
+                    is_error=self._is_error,
                 )
 
     def _list_streaks(self, now_s: float) -> Iterator[tuple[str, _Streak]]:

@@ -253,7 +253,7 @@ def test_table_that_cannot_be_restored_is_named_until_it_is_back(
     table = f"table inet {get_prefix(host)}-tunnels"
 
     def is_named() -> bool:
-        return f"changed {table}" in swarm[0].skep("status", check=False)
+        return f"cannot restore {table}" in swarm[0].skep("status", check=False)
 
     with (
         expect_repair(host, "the other program's exit"),

@@ -199,6 +199,17 @@ async def test_icc_table_is_restored_and_removed_with_the_last_container(
     assert not exists()
 
 
+async def test_port_is_published_between_a_flush_and_its_repair(harness: NetworkHarness) -> None:
+    """The keeper is closed, so only the failed transaction can restore the table."""
+    await (await harness.start_keeper()).close()
+    run("nft", "delete", "table", "inet", harness.settings.firewall_table).check_returncode()
+
+    sandbox = await open_sandbox(harness.env, request("a1", bindings()))
+
+    with serve_hello(sandbox.netns_path):
+        assert await is_reachable("127.0.0.1", _PORT)
+
+
 async def test_port_published_on_loopback_is_not_reached_over_other_addresses(
     harness: NetworkHarness,
 ) -> None:
