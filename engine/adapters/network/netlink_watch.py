@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import errno
+import select
 import socket
 import struct
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -40,7 +41,8 @@ class NetlinkWatch:
 
     def __init__(self, protocol: int, groups: Iterable[int]) -> None:
         """Subscribe. Errors: OSError."""
-        self._loop: asyncio.AbstractEventLoop | None = None
+        self._stop: Callable[[], None] | None = None
+        self._is_congested = False
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
         self._socket = socket.socket(socket.AF_NETLINK, kind, protocol)
         try:
@@ -73,8 +75,17 @@ class NetlinkWatch:
 
     def start(self, on_readable: Callable[[], None]) -> None:
         """Call `on_readable` on the running event loop whenever notifications wait."""
-        self._loop = asyncio.get_running_loop()
-        self._loop.add_reader(self._socket.fileno(), on_readable)
+        # An overflow is a socket error, after which uvloop stops watching a descriptor for good.
+        # An epoll descriptor in between is merely readable.
+        loop, poller = asyncio.get_running_loop(), select.epoll()
+        poller.register(self._socket, select.EPOLLIN)
+        loop.add_reader(poller.fileno(), on_readable)
+
+        def stop() -> None:
+            loop.remove_reader(poller.fileno())
+            poller.close()
+
+        self._stop = stop
 
     def read(self) -> list[Notification]:
         """Return waiting notifications, without blocking. A flood takes several calls."""
@@ -87,15 +98,24 @@ class NetlinkWatch:
             except OSError as error:
                 if error.errno != errno.ENOBUFS:
                     raise
-                notifications.append(OVERFLOW)
+                self._is_congested = True
+        # The kernel drops notifications without another error until the queue is empty.
+        if self._is_congested and self._is_empty():
+            self._is_congested = False
+            notifications.append(OVERFLOW)
         return notifications
 
     def close(self) -> None:
         """End the subscription. After `start`, call this on the event loop."""
-        if self._loop is not None:
-            self._loop.remove_reader(self._socket.fileno())
-            self._loop = None
+        if self._stop is not None:
+            self._stop()
+            self._stop = None
         self._socket.close()
+
+    def _is_empty(self) -> bool:
+        poller = select.poll()
+        poller.register(self._socket, select.POLLIN)
+        return not poller.poll(0)
 
 
 def _split_packet(packet: bytes) -> Iterator[Notification]:

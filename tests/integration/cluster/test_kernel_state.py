@@ -198,6 +198,8 @@ def test_lost_notifications_hide_no_change_and_invent_none(host: Host, tmp_path:
 
     wait_until(lambda: table in host.log.read_text()[logged:], "the log's entry")
     assert re.findall(r"table \w+ skep[\w-]*", host.log.read_text()[logged:]) == [table]
+    with expect_repair(host, "a change after the flood"):
+        host.run("nft", f"delete {table}")
 
 
 def test_forwarding_returns(swarm: Cluster, host: Host) -> None:
