@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 import os
+import secrets
 from pathlib import Path
 
 from api.errors import InvalidArgument
 from engine.adapters.network import netlink
-from engine.adapters.network.host_links import link_exists, require_link_kind, translate_errors
+from engine.adapters.network.host_links import (
+    delete_link,
+    link_exists,
+    require_link_kind,
+    translate_errors,
+)
 from engine.adapters.network.netlink_socket import NetlinkMessage, NetlinkSocket
 from engine.core.networks.link_names import DUMMY_PREFIX
 from engine.ports.network import LinkSpec
@@ -30,22 +36,31 @@ def ensure_parent(host: NetlinkSocket, name: str) -> bool:
     return True
 
 
-def create_subinterface(host: NetlinkSocket, path: Path, link: LinkSpec) -> None:
+def create_subinterface(
+    host: NetlinkSocket, sandbox: NetlinkSocket, path: Path, link: LinkSpec
+) -> None:
     """Create a subinterface of the link's parent inside the namespace at `path`.
 
     Errors:  OSError, LinkKindUnsupported.
     """
     parent_index = host.index_of(link.parent)
+    # Older kernels refuse a name that exists on the host, such as eth0, even for another namespace.
+    name = f"sub{secrets.token_hex(4)}"
     namespace_fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         with require_link_kind(link.kind):
             host.send(
                 netlink.add_subinterface(
-                    link.kind, link.mode, parent_index, link.name, link.mac, link.mtu, namespace_fd
+                    link.kind, link.mode, parent_index, name, link.mac, link.mtu, namespace_fd
                 )
             )
     finally:
         os.close(namespace_fd)
+    try:
+        sandbox.send(netlink.rename_link(sandbox.index_of(name), link.name))
+    except OSError:
+        delete_link(sandbox, name)
+        raise
 
 
 def _build_parent_message(host: NetlinkSocket, name: str) -> tuple[str, NetlinkMessage]:

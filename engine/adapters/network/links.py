@@ -275,7 +275,7 @@ class KernelLinks:
         elif link.kind == "moved":
             moved_links.move_in(self._host, path, link)
         else:
-            create_subinterface(self._host, path, link)
+            create_subinterface(self._host, sandbox_socket, path, link)
         self._configure_link(sandbox_socket, link)
 
     def _create_veth(self, path: Path, link: LinkSpec) -> None:

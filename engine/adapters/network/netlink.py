@@ -220,6 +220,12 @@ def move_link(index: int, name: str, mac: str, namespace_fd: int) -> NetlinkMess
     return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
 
 
+def rename_link(index: int, name: str) -> NetlinkMessage:
+    """Rename an interface that is down."""
+    body = IFINFOMSG.pack(0, 0, index, 0, 0) + pack_attribute(_IFLA_IFNAME, pack_string(name))
+    return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
+
+
 def delete_link(name: str) -> NetlinkMessage:
     """Delete an interface. Deleting a veth removes both ends."""
     body = IFINFOMSG.pack(0, 0, 0, 0, 0) + pack_attribute(_IFLA_IFNAME, pack_string(name))
