@@ -415,7 +415,7 @@ CORRECTIONS: Final = (
         "gets only the tasks that are bound to it, and updates and drains onto it wait",
     ),
     _for_all_levels(
-        "a wrong clock, a dropped published port, or a task that no node accepts",
+        "a wrong clock, a dropped published port, or a start that is overdue",
         "is not reported",
         "is a warning of `skep status`, so `--strict` exits with 1",
     ),

@@ -121,6 +121,8 @@ def _check_slots(
     if cause.level is Level.PROGRESS:
         if dependencies:
             cause = _Cause("dependency", f"waits for {dependencies}", Level.PROGRESS)
+        elif service.job is None and not running and _is_long_outage(unfilled, now_ns):
+            cause = replace(cause, reason="start-delayed", level=Level.WARNING)
         elif service.job is not None or is_updating(service):
             return
     elif cause.reason == "slow-start" and dependencies:
@@ -129,6 +131,15 @@ def _check_slots(
     counts = f"{running} of {wanted} tasks run: " if service.job is None else ""
     message = counts + cause.message
     yield FindingSubject("service", name).report(cause.level, cause.reason, message, command)
+
+
+def _is_long_outage(slots: list[list[Task]], now_ns: int) -> bool:
+    """Return whether a slot has run before, and its new task has been starting for a while."""
+    return any(
+        any(task.running_ns for task in tasks)
+        and now_ns - max(task.meta.created_ns for task in tasks) >= _DELAYED_START_NS
+        for tasks in slots
+    )
 
 
 def _suggest_command(service: Service, cause: _Cause) -> str:

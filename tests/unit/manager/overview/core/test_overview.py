@@ -264,3 +264,15 @@ async def test_task_that_no_node_works_on_is_a_problem(
     waiting = task(state, desired_state=TaskState.RUNNING)
 
     assert await list_findings(WEB, waiting, later_ns=later_s * 10**9) == [finding]
+
+
+@pytest.mark.parametrize(("later_s", "problems"), [(5, []), (15, ["start-delayed"])])
+async def test_update_that_leaves_no_running_task_is_a_problem(
+    later_s: int, problems: list[str]
+) -> None:
+    service = replace(WEB, update_status=UpdateStatus(State="updating"))
+    tasks = task(TaskState.SHUTDOWN, running_ns=1), task(TaskState.STARTING, attempt=1)
+
+    overview = await inspect([service, *tasks], later_s * 10**9)
+
+    assert [finding.Reason for finding in overview.Problems] == problems
