@@ -172,7 +172,7 @@ def test_leader_killed_with_a_writer_and_an_open_call_causes_no_second_writer(
     pin = f"node.hostname=={leader.hostname}"
     survivor.docker("service", "update", "-d", "--constraint-add", pin, "writer")
     wait_until(lambda: get_writer(swarm, journal) is leader, "the move to the leader", 60)
-    wait_for_tasks(survivor, "writer", 1)
+    (writer,) = wait_for_tasks(survivor, "writer", 1)
     survivor.docker("service", "update", "-d", "--constraint-rm", pin, "writer")
     (storage / "hold-ControllerPublishVolume").touch()
     create_volume(survivor, "--type=mount", f"--topology-required=rack={survivor.hostname}", "late")
@@ -189,7 +189,8 @@ def test_leader_killed_with_a_writer_and_an_open_call_causes_no_second_writer(
     assert journal.read_text() == before
 
     leader.start()
-    wait_until(lambda: journal.read_text() != before, "the node to give the volume back", 60)
+    assert wait_for_tasks(survivor, "writer", 1)[0]["ID"] == writer["ID"]
+    assert journal.read_text() == before
     assert_never_on_two_nodes(storage, "journal")
     assert_never_on_two_nodes(storage, "late")
     wait_for_managers(survivor, 3)
