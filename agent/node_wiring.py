@@ -37,6 +37,7 @@ from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.health.disks import DiskWatch
 from agent.health.monitor import HealthMonitor
+from agent.health.silent_gateway import check_gateway
 from agent.health.stopped_processes import check_stopped_processes
 from agent.overlay.bridge_subnets import BridgeSubnets
 from agent.overlay.mtu import MtuFollower
@@ -214,6 +215,8 @@ def _create_health_monitor(
     health = HealthMonitor(clock, random)
     health.add_problem_source("the host's network", engine.keeper.list_problems)
     health.add_check("the tasks' processes", partial(check_stopped_processes, list_pids))
+    ask_gateway = EngineOverlay(engine.overlay).gateway_report
+    health.add_check("the gateway", partial(check_gateway, ask_gateway, clock))
     health.add_check("the host's firewall", partial(check_host_firewall, engine.overlay.state))
     return health
 

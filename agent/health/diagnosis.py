@@ -9,15 +9,22 @@ from typing import Final
 
 from agent.core.addresses import split_host_port
 from agent.health.monitor import HealthMonitor
-from api.errors import SkepError
+from api.errors import SkepError, Unavailable
 from api.path_remedies import PATH_REASONS, describe_remedy
 from api.types.node_health import BrokenPath, HealthReport, NodeProblem
 from process.clock import Clock
 from process.tasks import wait_first
 
-_CONNECT_STEPS: Final = 6
+_TIMEOUT_S: Final = 3.0
 _STEP_S: Final = 0.5
 _MAX_NAMED_PEERS: Final = 3
+
+
+class NoAnswer(Unavailable):
+    """A probe has timed out."""
+
+    def __init__(self) -> None:
+        super().__init__("no answer")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,8 +90,8 @@ async def _check_manager(env: DiagnosisEnv, address: str) -> list[NodeProblem]:
     return []
 
 
-async def expire(clock: Clock) -> None:
-    """Fail after some seconds. They pass in steps, so a stall of this process counts as one."""
-    for _ in range(_CONNECT_STEPS):
+async def expire(clock: Clock, timeout_s: float = _TIMEOUT_S) -> None:
+    """Raise NoAnswer in time. It passes in steps, so a stall of this process counts as one."""
+    for _ in range(round(timeout_s / _STEP_S)):
         await clock.sleep(_STEP_S)
-    raise SkepError("no answer")
+    raise NoAnswer

@@ -13,6 +13,7 @@ import pytest
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.lan import read_cmdline
 from tests.integration.cluster.services import create_service, running_tasks, wait_for_tasks
 from tests.integration.node.node import wait_until
 
@@ -110,3 +111,24 @@ def test_stopped_monitor_is_named(swarm: Cluster, manager: Host) -> None:
 def test_published_port_that_the_host_drops_is_named(swarm: Cluster, manager: Host) -> None:
     with firewall(swarm[1], "prerouting", "iifname eth0 tcp dport { 22, 8080 } counter drop"):
         wait_for_problem(manager, "its own firewall drops the published port 8080/tcp")
+
+
+def test_stopped_gateway_is_named(swarm: Cluster, manager: Host) -> None:
+    worker = swarm[1]
+    route = ("--label=skep.http.port=80", "-p", "8082:80")
+    create_service(manager, "site", "--mode=global", *route, *_SERVE)
+    wait_for_tasks(manager, "site", 3)
+
+    def list_proxies() -> list[int]:
+        pids = worker.network.processes(worker.number)
+        return [pid for pid in pids if read_cmdline(pid).partition(b"\0")[0].endswith(b"haproxy")]
+
+    wait_until(lambda: len(list_proxies()) == 2, "HAProxy's master and worker", 30)
+    pids = list_proxies()
+    for pid in pids:
+        os.kill(pid, signal.SIGSTOP)
+    try:
+        wait_for_problem(manager, f"gateway-silent {worker.hostname}: ")
+    finally:
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
