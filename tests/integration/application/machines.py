@@ -1,12 +1,16 @@
 """Three managers that share no files with each other, or with the machine that runs the client."""
 
+import os
 import shutil
+import subprocess
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import hosts_on_a_lan
+from tests.integration.cluster.lan import read_cmdline
 from tests.integration.cluster.swarm import create_swarm
+from tests.integration.node.node import wait_until
 
 # Covers each folder with one of the host's own, which lasts across its reboots.
 _HIDE = """
@@ -21,16 +25,36 @@ class Machine(Host):
     """A host with a mount namespace, in which the folders `hidden` have other contents."""
 
     hidden: tuple[str, ...] = ()
+    _init: subprocess.Popen | None = field(default=None, init=False)
 
     @property
     def daemon(self):
-        hide = ("sh", "-c", _HIDE, "-", str(self.root), *self.hidden, "--")
-        return ["unshare", "--mount", "--propagation=slave", *hide, *super().daemon]
+        mounts = f"--mount=/proc/{self._init.pid}/ns/mnt"
+        return ["nsenter", mounts, f"--wdns={os.getcwd()}", *super().daemon]
+
+    def start(self):
+        if self._init is None:
+            self._boot()
+        super().start()
+
+    def kill_processes(self):
+        super().kill_processes()
+        if self._init is not None:
+            self._init.wait()
+            self._init = None
 
     def power_off(self):
         """End all processes at once, and lose the files that a real machine has in memory."""
         self.kill_processes()
         shutil.rmtree(self.root / "exec")
+
+    def _boot(self):
+        """Start the process that holds the mount namespace, so that mounts outlast a daemon."""
+        network = f"--net=/run/netns/{self.network.namespace(self.number)}"
+        command = ["nsenter", network, "unshare", "--mount", "--propagation=slave"]
+        command += ["sh", "-c", _HIDE, "-", str(self.root), *self.hidden, "--", "sleep", "infinity"]
+        self._init = subprocess.Popen(command, start_new_session=True)
+        wait_until(lambda: read_cmdline(self._init.pid).startswith(b"sleep"), "the mounts")
 
 
 @contextmanager
