@@ -26,6 +26,8 @@ class FaultyMachine(Machine):
             "FAKETIME_TIMESTAMP_FILE": self.root / "clock",
             "FAKETIME_CACHE_DURATION": 1,
             "FAKETIME_DONT_FAKE_MONOTONIC": 1,
+            # Otherwise timed waits return at once, and threads that wait for Python's lock spin.
+            "FAKETIME_FORCE_MONOTONIC_FIX": 0,
             "FAKETIME_DISABLE_SHM": 1,
             "NO_FAKE_STAT": 1,
         }
