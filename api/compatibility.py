@@ -18,9 +18,10 @@ class CompatibilityLevel(StrEnum):
 
     V0_2 = "0.2.0"
     V0_3 = "0.3.0"
+    V0_4 = "0.4.0"
 
 
-NEWEST_LEVEL: Final = CompatibilityLevel.V0_3
+NEWEST_LEVEL: Final = CompatibilityLevel.V0_4
 
 
 class Compatibility(Struct, frozen=True):
@@ -126,6 +127,12 @@ TRAEFIK_DELAY: Final = BehaviorChange(
     "a task with Traefik's labels and no `skep.stop-delay`",
     "stops at once",
     "stops 18 seconds after it leaves Traefik's list",
+)
+HTTP_RETRIES: Final = BehaviorChange(
+    "an idempotent request whose task is lost, without `skep.http.retry`",
+    "fails once the gateway has sent it",
+    "is sent once more, to another task",
+    level=CompatibilityLevel.V0_4,
 )
 
 DRAIN_BUDGET: Final = _for_all_levels(
@@ -269,7 +276,7 @@ REPLACED_FILES: Final = _for_all_levels(
 )
 
 CHANGES: Final = tuple(value for value in [*vars().values()] if isinstance(value, BehaviorChange))
-"""All changes between 0.2.0 and 0.3.0, in the order above."""
+"""All changes between 0.2.0 and 0.3.0, and the later ones that wait for a level."""
 
 FORCED_RUNS: Final = _for_all_levels(
     "`docker service update --force` on a scheduled job", "starts nothing", "runs the job"

@@ -85,6 +85,7 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.http.port": Label(),
     "skep.http.preview-host": Label(),
     "skep.http.protocol": Label(),
+    "skep.http.retry": Label(),
     "skep.http.trusted-proxies": Label(),
     "skep.identity.audience": Label(),
     "skep.identity.file": Label(),

@@ -39,9 +39,10 @@ from tests.integration.node.node import wait_until
 CASES = ("throughput", "memory", "changes")
 _TASKS = {"old": "127.0.1.1", "new": "127.0.1.2"}
 _TASK_PORT = 8000
-_PLAIN_PORTS = {"steady": 8001, "rollout": 8002}
+_PLAIN_PORTS = {"steady": 8001, "rollout": 8002, "retries": 8004}
 _TRAEFIK_PORT = 8003
 _SHARE = 5
+_NO_RETRIES = "HAProxy without retries"
 
 _DEFAULTS = """
 defaults
@@ -61,7 +62,8 @@ bind :{_TASK_PORT}
 http-request return status 200 content-type text/plain string hello
 """
 _BY_HOST = """
-http-request return status 404 unless { req.hdr(host),field(1,:) -i steady.test rollout.test }
+acl is_known req.hdr(host),field(1,:) -i steady.test rollout.test retries.test
+http-request return status 404 unless is_known
 http-request del-header x-forwarded- -m beg
 http-request del-header x-real-ip
 http-request set-header forwarded 'for=%[src];proto=http;host="%[req.fhdr(host),json]"'
@@ -80,9 +82,10 @@ class Contender:
     host: str
 
 
-def _route(name: str, share: int | None = None) -> ProxyRoute:
+def _route(name: str, share: int | None = None, *, repeats: bool = False) -> ProxyRoute:
     split = None if share is None else Split(period=f"p{share}", share=share, canaries=("new",))
-    http = HttpRoute(port=_TASK_PORT, hosts=(HostRule(name=f"{name}.test"),), split=split)
+    hosts = (HostRule(name=f"{name}.test"),)
+    http = HttpRoute(port=_TASK_PORT, hosts=hosts, split=split, repeats_requests=repeats)
     return ProxyRoute(service_id=name, http=http, tasks=_TASKS, addresses=("127.0.0.1",))
 
 
@@ -100,6 +103,15 @@ frontend steady
 bind :{_PLAIN_PORTS["steady"]}
 {_BY_HOST}
 default_backend both
+listen retries
+bind :{_PLAIN_PORTS["retries"]}
+{_BY_HOST}
+retries 1
+option redispatch 1
+retry-on conn-failure empty-response
+http-request disable-l7-retry unless {{ method GET HEAD OPTIONS DELETE PUT }}
+{old}
+{new}
 frontend rollout
 bind :{_PLAIN_PORTS["rollout"]}
 {_BY_HOST}
@@ -125,6 +137,7 @@ def _traefik_config() -> str:
     weights = [{"name": "old", "weight": 100 - _SHARE}, {"name": "new", "weight": _SHARE}]
     services = {
         "steady": {"loadBalancer": {"servers": [old, new]}},
+        "retries": {"loadBalancer": {"servers": [old, new]}},
         "old": {"loadBalancer": {"servers": [old]}},
         "new": {"loadBalancer": {"servers": [new]}},
         "rollout": {"weighted": {"services": weights}},
@@ -200,6 +213,9 @@ def measure_throughput(
         for other, target in (("HAProxy", 90), ("Traefik", 200)):
             percent = statistics.median(100 * run[name][0] / run[other][0] for run in runs)
             report.add(f"{case}: {name} against {other}", percent, "%", target, least=True)
+        if _NO_RETRIES in contenders:
+            percent = statistics.median(100 * run[name][0] / run[_NO_RETRIES][0] for run in runs)
+            report.add_info(f"{case}: {name} against {_NO_RETRIES}", percent, "%")
 
 
 def _memory_mb(pid: int, kind: str) -> float:
@@ -247,7 +263,11 @@ async def _measure(report: Report, directory: Path, cases: list[str], rounds: in
                 await measure_memory(report, proxy, api)
             if "throughput" in cases:
                 await proxy.apply(
-                    {"steady": _route("steady"), "rollout": _route("rollout", _SHARE)}
+                    {
+                        "steady": _route("steady"),
+                        "rollout": _route("rollout", _SHARE),
+                        "retries": _route("retries", repeats=True),
+                    }
                 )
                 (worker,) = await api.list_worker_pids()
                 config = _plain_config(directory)
@@ -262,6 +282,10 @@ async def _measure(report: Report, directory: Path, cases: list[str], rounds: in
                         "HAProxy": Contender(plain, port, f"{case}.test"),
                         "Traefik": Contender(traefik, _TRAEFIK_PORT, f"{case}.test"),
                     }
+                    if case == "retries":
+                        contenders[_NO_RETRIES] = Contender(
+                            plain, _PLAIN_PORTS["steady"], "steady.test"
+                        )
                     await asyncio.to_thread(measure_throughput, report, case, contenders, rounds)
             if "changes" in cases:
                 await measure_changes(report, proxy)

@@ -85,6 +85,9 @@ _IS_AFFECTED: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
     changes.TRAEFIK_DELAY: lambda spec: (
         get_stop_delay_ns(spec) != get_stop_delay_ns(spec, has_default=False)
     ),
+    changes.HTTP_RETRIES: lambda spec: (
+        "skep.http.port" in spec.Labels and "skep.http.retry" not in spec.Labels
+    ),
     changes.DOCKER_SOCKET: _mounts_docker_socket,
     changes.FORCED_RUNS: lambda spec: "skep.schedule" in spec.Labels,
 }
@@ -98,7 +101,10 @@ def check_behavior_changes(info: LevelInfo) -> Iterator[UpgradeFinding]:
     newer = [
         change
         for change in CHANGES
-        if change.is_newer_than(info.level) and (info.is_in_swarm or not change.needs_swarm)
+        if change.is_newer_than(info.level)
+        and (info.is_in_swarm or not change.needs_swarm)
+        # The only release without levels that has any of these changes is 0.3.0.
+        and (info.has_levels or change.level is CompatibilityLevel.V0_3)
     ]
     kept = [change for change in newer if change.is_kept and info.has_levels]
     if kept:

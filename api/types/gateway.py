@@ -119,6 +119,8 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
     trusted_proxies: subnets whose `Forwarded` and `X-Forwarded-…` headers are kept.
     is_counted:      the gateway reports the service's requests, also outside a rollout.
     waits_for_task:  requests wait while there is no target, since the service scales to zero.
+    repeats_requests: an idempotent request whose task is lost is sent to another task. Nodes of
+                     release 0.3.0 never do that.
     """
 
     port: int
@@ -130,6 +132,7 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
     trusted_proxies: tuple[str, ...] = ()
     is_counted: bool = False
     waits_for_task: bool = False
+    repeats_requests: bool = False
 
 
 class StatusClass(IntEnum):

@@ -236,6 +236,7 @@ FEATURES: Final = (
     ),
     Feature(name="names of starting tasks", schema=4, label="skep.dns.early"),
     Feature(name="services that may end", schema=4, label="skep.may-exit"),
+    Feature(name="retries of HTTP requests", schema=4, label="skep.http.retry"),
     Feature(name="adopted volumes", schema=4, routes=("/cluster/claims/adopt",)),
     Feature(name="uses of volumes", schema=4, label=VOLUME_LABEL, is_used=has_volume_label),
 )

@@ -135,6 +135,8 @@ class OverlayLoop:
                 old, new = (node, None) if is_deleted else (event.old, node)
                 self._record_node(node.id, new)
                 self._enqueue(find_dirty_for_node(self._store.view(), old, new), node.id)
+            case Cluster() as cluster if _has_new_level(cluster, event.old):
+                self._open_round().is_resync = True  # the level decides the routes' retries
             case Cluster() as cluster if get_keyring(cluster) != get_keyring(event.old):
                 self._open_round().node_ids.update(self._outboxes)
             case AccessSettings() as settings if _list_scopes(settings) != _list_scopes(event.old):
@@ -302,6 +304,10 @@ class OverlayLoop:
             outbox.add_round(round_number)
             if count % _WAKES_PER_INTERVAL == 0:
                 await self._clock.sleep(_WAKE_INTERVAL_S)
+
+
+def _has_new_level(cluster: Cluster, old: Cluster | None) -> bool:
+    return old is not None and cluster.compatibility_level != old.compatibility_level
 
 
 def _list_scopes(settings: AccessSettings | None) -> list[AccessScope]:

@@ -1,4 +1,4 @@
-"""Parse the `skep.http.*` labels: a service's HTTP port, host names and drain timeout."""
+"""Parse the `skep.http.*` labels: a service's HTTP port, host names, retries and drain timeout."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ PREVIEW_HOST: Final = f"{PREFIX}preview-host"
 PROTOCOL: Final = f"{PREFIX}protocol"
 TRUSTED_PROXIES: Final = f"{PREFIX}trusted-proxies"
 DRAIN: Final = f"{PREFIX}drain"
+RETRY: Final = f"{PREFIX}retry"
 
 MAX_LABEL_LENGTH: Final = 4096
 MAX_ENTRIES: Final = MAX_HOSTS_PER_LABEL
@@ -29,19 +30,25 @@ _MAX_NAME_LENGTH: Final = 253
 _DEFAULT_DRAIN_NS: Final = 30 * 10**9
 _MAX_DRAIN_NS: Final = 3600 * 10**9
 _MAX_PORT: Final = 65535
+_REPEATS_BY_RETRY: Final = {"idempotent": True, "never": False}
 _DNS_LABEL = re.compile(r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?")
 _PATH = re.compile(r"(?:/(?:[A-Za-z0-9._~@+=-]|%[0-9A-Fa-f]{2}|(?!))++|(?!))*+")
 _SCHEME = re.compile(r"https?://", re.IGNORECASE)
 
 
 class HttpSettings(Struct, frozen=True, kw_only=True):
-    """The parsed labels. drain_ns: how long a stopping task may take to finish its requests."""
+    """The parsed labels.
+
+    drain_ns:          how long a stopping task may take to finish its requests.
+    repeats_requests:  None if the cluster's compatibility level decides.
+    """
 
     port: int
     protocol: TaskProtocol = TaskProtocol.AUTO
     hosts: tuple[HostRule, ...] = ()
     trusted_proxies: tuple[str, ...] = ()
     drain_ns: int = _DEFAULT_DRAIN_NS
+    repeats_requests: bool | None = None
 
 
 def http_settings(labels: Mapping[str, str]) -> HttpSettings | None:
@@ -53,8 +60,12 @@ def http_settings(labels: Mapping[str, str]) -> HttpSettings | None:
 
 @lru_cache(maxsize=1024)  # the indexes and checks of one write ask for the same labels many times
 def _parse_stored(labels: tuple[tuple[str, str], ...]) -> HttpSettings | None:
+    values = dict(labels)
+    # Release 0.3.0 may have stored any value, which must not cost the service its route.
+    if unquote(values.get(RETRY, "")).lower() not in _REPEATS_BY_RETRY:
+        values.pop(RETRY, None)
     try:
-        return parse_http_labels(dict(labels))
+        return parse_http_labels(values)
     except InvalidSpec:
         return None
 
@@ -78,6 +89,7 @@ def parse_http_labels(labels: Mapping[str, str]) -> HttpSettings | None:
         hosts=_parse_hosts(values),
         trusted_proxies=tuple(map(_parse_subnet, _split_entries(values, TRUSTED_PROXIES))),
         drain_ns=_parse_drain(values[DRAIN]) if DRAIN in values else _DEFAULT_DRAIN_NS,
+        repeats_requests=_parse_retry(values[RETRY]) if RETRY in values else None,
     )
 
 
@@ -93,6 +105,12 @@ def _parse_protocol(text: str) -> TaskProtocol:
         return TaskProtocol(text.lower())
     except ValueError:
         raise label_error(PROTOCOL, f"expected {' or '.join(TaskProtocol)}, not {text!r}") from None
+
+
+def _parse_retry(text: str) -> bool:
+    if text.lower() not in _REPEATS_BY_RETRY:
+        raise label_error(RETRY, f"expected {' or '.join(_REPEATS_BY_RETRY)}, not {text!r}")
+    return _REPEATS_BY_RETRY[text.lower()]
 
 
 def _split_entries(values: Mapping[str, str], label: str) -> list[str]:

@@ -6,8 +6,10 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
+from api.compatibility import HTTP_RETRIES
 from api.types.gateway import HttpRoute, Split
 from manager.autoscale.core.policy import get_policy
+from manager.core.compatibility import is_withheld
 from manager.core.objects.network import Network
 from manager.core.objects.service import Service
 from manager.core.rollout.changes import active_rollout, split_canary_and_stable
@@ -37,6 +39,9 @@ def build_route(
     if is_ingress and not has_hosts and not publishes_port(service.spec, settings.port):
         return None
     policy = get_policy(service.spec)
+    repeats_requests = settings.repeats_requests
+    if repeats_requests is None:
+        repeats_requests = not is_withheld(view, HTTP_RETRIES)
     route = HttpRoute(
         port=settings.port,
         protocol=settings.protocol,
@@ -44,6 +49,7 @@ def build_route(
         trusted_proxies=settings.trusted_proxies,
         is_counted=policy is not None and bool(policy.requests_per_s),
         waits_for_task=policy is not None and policy.wakes_on_request,
+        repeats_requests=repeats_requests,
     )
     if not has_hosts:
         return route

@@ -73,7 +73,7 @@ def test_manual_has_a_row_for_each_change_under_the_right_heading() -> None:
     others = [change for change in CHANGES if not change.is_kept]
 
     for section, changes in zip(sections, (kept, others, table.CORRECTIONS), strict=True):
-        rows = re.findall(r"^\| (.+) \| (.+) \| (.+) \|$", section, re.MULTILINE)[1:]
+        rows = re.findall(r"^\| (?!what \|)(.+) \| (.+) \| (.+) \|$", section, re.MULTILINE)
         assert rows == [(change.subject, change.before, change.after) for change in changes]
 
 

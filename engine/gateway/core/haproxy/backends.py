@@ -5,9 +5,10 @@ and the canary tasks (the two sides of a rollout) each have one backend for gRPC
 requests, because an HAProxy server speaks only one protocol. Outside a rollout, gRPC uses a fifth
 backend, which avoids the cost of the Lua filter that reads trailers.
 
-Each side has one more backend, for repeatable requests while the side has a spare task (see
-`rules.py`). It gives up on a silent node quickly, and sends the request to another task. All other
-requests wait for their task, since giving up would fail them.
+Each side has one more backend, for repeatable requests (see `rules.py`). It has servers only if the
+route repeats requests, and gets new requests only while the side has a spare task. It gives up on a
+silent node quickly, and sends the request to another task. All other requests wait for their task,
+since giving up would fail them.
 """
 
 from __future__ import annotations
@@ -19,10 +20,10 @@ from api.types.gateway import Side, TaskProtocol
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
 
-REPEATABLE_SUFFIX: Final = ".repeatable"
+_REPEATABLE_SUFFIX: Final = ".repeatable"
 _BACKEND_SUFFIXES: Final = (
     *("stable", "stable.grpc", "canary", "canary.grpc", "grpc"),
-    *(f"stable{REPEATABLE_SUFFIX}", f"canary{REPEATABLE_SUFFIX}"),
+    *(f"stable{_REPEATABLE_SUFFIX}", f"canary{_REPEATABLE_SUFFIX}"),
 )
 _COMMON_OPTIONS: Final = (
     # Passive health checking: failed connections take a server out of rotation, and active checks
@@ -34,12 +35,17 @@ _COMMON_OPTIONS: Final = (
     "pool-max-conn -1 pool-purge-delay 500ms"
 )
 _SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error fail-check"
-# A busy task may miss the short time to connect, so only failed checks take it out of rotation.
-_REPEATABLE_SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error fastinter"
+# A request has only one more try, so a task leaves the rotation at its first failed connection. If
+# it was only busy, the next check brings it back. With no task left, the plain backend takes over.
+_REPEATABLE_SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error mark-down"
 REPEATABLE_SETTINGS: Final = (
     "retry-on conn-failure empty-response",
-    "retries 5",
-    "timeout connect 500ms",
+    # A request may be what crashed its task, so it reaches at most one other. HAProxy counts failed
+    # connections against the same limit.
+    "retries 1",
+    # Long enough for a second SYN, and for the probes to withdraw all tasks of a lost node, so that
+    # the retry does not go to another of them.
+    "timeout connect 1300ms",
     # The task's kernel answers these probes, however slow the task is. None is sent while data is
     # unacknowledged, and a server that is added at run time cannot have `tcp-ut`: `silence.py`
     # covers that case.
@@ -63,7 +69,7 @@ def needs_trailer_filter(backend: str) -> bool:
 
 def is_repeatable_backend(backend: str) -> bool:
     """Return whether a backend sends a request again if its connection is lost."""
-    return backend.endswith(REPEATABLE_SUFFIX)
+    return backend.endswith(_REPEATABLE_SUFFIX)
 
 
 def parse_slot_number(backend: str) -> int:
@@ -101,6 +107,13 @@ def get_side_backends(slot: RouteSlot, side: Side) -> tuple[str, str]:
     return http_backend, f"{http_backend}.grpc" if slot.route.http.split else f"{slot.number}.grpc"
 
 
+def get_repeatable_backend(slot: RouteSlot, side: Side) -> str | None:
+    """Return the name of a side's backend for repeatable requests; None if it repeats none."""
+    if slot.route is None or not slot.route.http.repeats_requests:
+        return None
+    return f"{slot.number}.{side}{_REPEATABLE_SUFFIX}"
+
+
 def build_servers(slot: RouteSlot) -> dict[str, dict[str, str]]:
     """Return the settings of each server, by backend and name, for all of a slot's backends.
 
@@ -115,6 +128,7 @@ def build_servers(slot: RouteSlot) -> dict[str, dict[str, str]]:
     is_http1_by_default = any(slot.speaks_http1.values()) or not slot.speaks_http1
     for side in Side:
         http_backend, grpc_backend = get_side_backends(slot, side)
+        repeatable_backend = get_repeatable_backend(slot, side)
         for task_id in list_side_tasks(route, side):
             if route.http.protocol is TaskProtocol.AUTO:
                 is_http1 = slot.speaks_http1.get(task_id, is_http1_by_default)
@@ -122,9 +136,10 @@ def build_servers(slot: RouteSlot) -> dict[str, dict[str, str]]:
                 is_http1 = route.http.protocol is TaskProtocol.HTTP1
             protocol = "h1" if is_http1 else "h2"
             servers[http_backend].update(_build_server(route, task_id, protocol))
-            servers[http_backend + REPEATABLE_SUFFIX].update(
-                _build_server(route, task_id, protocol, _REPEATABLE_SERVER_OPTIONS)
-            )
+            if repeatable_backend is not None:
+                servers[repeatable_backend].update(
+                    _build_server(route, task_id, protocol, _REPEATABLE_SERVER_OPTIONS)
+                )
             if grpc_backend != http_backend:
                 servers[grpc_backend].update(_build_server(route, task_id, "h2"))
     return servers

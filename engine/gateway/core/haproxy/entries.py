@@ -23,7 +23,11 @@ from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple
 
 from api.types.gateway import HostRule, RequestField, Side, Split
-from engine.gateway.core.haproxy.backends import get_side_backends, list_side_tasks
+from engine.gateway.core.haproxy.backends import (
+    get_repeatable_backend,
+    get_side_backends,
+    list_side_tasks,
+)
 from engine.gateway.core.haproxy.certificates import compute_certificate_id
 from engine.gateway.core.haproxy.counts import NO_PERIOD
 from engine.gateway.core.haproxy.slots import RouteSlot
@@ -50,9 +54,10 @@ class PlanField(IntEnum):
 
     Short fields come first, since HAProxy scans a plan from its start for each field. STABLE,
     CANARY and MATCHED are destinations: the backend for plain requests, the backend for gRPC, and
-    the key under which the request is counted, delimited by `~`. If requests wait for a task,
-    `wait` and the route's serial follow. MATCHED is the canary destination for requests that match
-    a header or cookie.
+    the key under which the request is counted, delimited by `~`. Three parts follow, which may
+    be empty: `wait` and the route's serial, if requests wait for a task, and the backend for
+    repeatable requests, if there is a spare task. MATCHED is the canary destination for requests
+    that match a header or cookie.
     """
 
     TRUST = 1
@@ -168,8 +173,10 @@ def _join(fields: list[object]) -> str:
 
 def _encode_destination(slot: RouteSlot, side: Side, key: str) -> str:
     waits = slot.route is not None and slot.route.http.waits_for_task
-    wait_fields = ("wait", str(slot.serial)) if waits else ()
-    return "~".join(("", *get_side_backends(slot, side), key, *wait_fields, ""))
+    wait_fields = ("wait", str(slot.serial)) if waits else ("", "")
+    has_spare = slot.route is not None and len(list_side_tasks(slot.route, side)) > 1
+    repeatable = (has_spare and get_repeatable_backend(slot, side)) or ""
+    return "~".join(("", *get_side_backends(slot, side), key, *wait_fields, repeatable, ""))
 
 
 def _compute_canary_threshold(route: ProxyRoute, split: Split) -> int:

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from engine.gateway.core.haproxy.backends import REPEATABLE_SUFFIX
 from engine.gateway.core.haproxy.entries import (
     HOSTS,
     PROXIES,
@@ -150,24 +149,21 @@ use_backend %[var(txn.plan),field(2,~)]
 
 
 def _render_repeatable_rules() -> str:
-    """Return the rules that select the backend for repeatable requests, if there is a spare task.
+    """Return the rules that select the backend for repeatable requests, if the plan has one.
 
     A request is repeatable if its method is idempotent (RFC 9110, 9.2.2), and it fits into a
     buffer. WebSockets and event streams are left out, so that they outlast a short outage.
     """
-    backend = "var(txn.plan),field(2,~)"
-    conditions = "has_spare !is_streamed has_quick_task"
+    backend = "var(txn.plan),field(7,~)"
+    conditions = f"{{ {backend},nbsrv gt 0 }} !is_streamed"
     return rf"""
 acl is_streamed req.hdr_val(content-length) gt {_MAX_REPEATABLE_BODY_BYTES}
 acl is_streamed req.fhdr(transfer-encoding) -m found
 acl is_streamed req.fhdr(expect) -m found
 acl is_streamed req.fhdr(upgrade) -m found
 acl is_streamed req.fhdr(accept) -m beg -i text/event-stream
-acl has_spare {backend},nbsrv gt 1
-acl has_quick_task {backend},concat({REPEATABLE_SUFFIX}),nbsrv gt 0
 # Over HTTP/2, a body of unknown length has no header at all.
-use_backend %[{backend}]{REPEATABLE_SUFFIX} \
-    if {{ method GET HEAD OPTIONS DELETE }} {conditions} \
+use_backend %[{backend}] if {{ method GET HEAD OPTIONS DELETE }} {conditions} \
     || {{ method PUT }} {{ req.fhdr(content-length) -m found }} {conditions}
 """
 

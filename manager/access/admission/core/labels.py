@@ -25,7 +25,7 @@ _HARMLESS_NAMES: Final = {
     "tolerance up-window warm-up",
     "dns.": "early",
     "generate.": "length renew timezone",
-    "http.": "certificate drain host port preview-host protocol trusted-proxies",
+    "http.": "certificate drain host port preview-host protocol retry trusted-proxies",
     "identity.": "audience file lifetime",
     "ingress.": "health-port policy",
     "rollout.": "bake check.NAME compare cookie deadline header interval max-errors "

@@ -38,7 +38,7 @@ async def hold_at_a(
 async def test_no_repeatable_request_fails_without_a_daemon_and_no_other_is_repeated(
     harness: GatewayHarness,
 ) -> None:
-    await harness.serve("a", "b")
+    await harness.serve("a", "b", repeats_requests=True)
     await harness.proxy.detach()
     repeatable = [
         await hold_at_a(harness, method, body)
@@ -71,13 +71,13 @@ async def test_silent_task_leaves_the_rotation_although_clients_give_up_early(
 ) -> None:
     async def is_out() -> bool:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(1):
+            async with asyncio.timeout(1.8):  # less than other requests wait for a connection
                 await send(harness, "GET", "/")
         (response,) = await harness.api.run(["show stat"])
         rows = (line.split(",") for line in response.splitlines())
         return any(row[1].startswith("a:") and row[17].startswith("DOWN") for row in rows)
 
-    await harness.serve("a", "b")
+    await harness.serve("a", "b", repeats_requests=True)
     harness.cut_off("a")
 
     await until(is_out)
@@ -94,7 +94,7 @@ async def answers_from(harness: GatewayHarness, task: str) -> bool:
 async def test_removal_of_a_silent_task_moves_its_requests_but_spares_a_slow_one(
     harness: GatewayHarness,
 ) -> None:
-    await harness.serve("a", "c")
+    await harness.serve("a", "c", repeats_requests=True)
     slow = [asyncio.create_task(send(harness, "GET", "/hold")) for _ in range(2)]
     await until(lambda: harness.held == 2)
     post = await hold_at_a(harness, "POST")
@@ -102,7 +102,7 @@ async def test_removal_of_a_silent_task_moves_its_requests_but_spares_a_slow_one
 
     with capture_logs() as events:
         harness.cut_off("a")
-        await harness.serve("b")
+        await harness.serve("b", repeats_requests=True)
         await until(lambda: harness.held > held)
     assert await harness.proxy.list_draining_tasks() == {"a", "c"}
     harness.reconnect("a")
@@ -137,3 +137,15 @@ async def test_request_that_is_not_repeatable_does_not_drain_for_ever(
     await harness.wait_until_drained()
     assert await request == 502
     assert ("b", "POST", "/upload") not in harness.received
+
+
+@pytest.mark.parametrize(("repeats", "count"), [(False, 1), (True, 2)])
+async def test_request_that_crashes_its_tasks_reaches_at_most_two(
+    harness: GatewayHarness, repeats: bool, count: int
+) -> None:
+    await harness.serve("a", "b", "c", repeats_requests=repeats)
+
+    assert await send(harness, "GET", "/drop") == "502"
+
+    tasks = [task for task, _, path in harness.received if path == "/drop"]
+    assert (len(tasks), len(set(tasks))) == (count, count)

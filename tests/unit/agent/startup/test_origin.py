@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agent.startup.origin import follow_cluster_level, read_origin, set_node_level, write_origin
-from api.compatibility import CompatibilityLevel
+from api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from api.errors import Internal
 from engine.settings import LiveSettings, Settings
 
@@ -17,7 +17,7 @@ OLD, NEW = CompatibilityLevel.V0_2, CompatibilityLevel.V0_3
 @pytest.mark.parametrize(
     ("files", "level"),
     [
-        ((), NEW),
+        ((), NEWEST_LEVEL),
         (("engine-id",), OLD),
         (("engine-id", "build"), OLD),
         (("engine-id", "build", "origin.json"), NEW),
@@ -34,7 +34,7 @@ def test_level_is_that_of_the_last_release_at_every_start(tmp_path: Path, files,
     assert read_origin(tmp_path).compatibility_level is level
 
 
-@pytest.mark.parametrize(("sent", "level"), [("", OLD), ("0.3.0", NEW), ("9.0.0", NEW)])
+@pytest.mark.parametrize(("sent", "level"), [("", OLD), ("0.3.0", NEW), ("9.0.0", NEWEST_LEVEL)])
 async def test_node_stores_the_level_of_its_swarm(tmp_path: Path, sent: str, level) -> None:
     (tmp_path / "build").touch()
     settings = LiveSettings(Settings(data_root=tmp_path), OLD)

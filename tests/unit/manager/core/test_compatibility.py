@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.compatibility import CompatibilityLevel
 from api.labels import MistypedLabel
+from api.types.cluster_networks import NetworkSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
 from manager.cluster.services.create import create_service
@@ -17,6 +18,7 @@ from manager.cluster.services.rollout import control_rollout
 from manager.cluster.swarm.compatibility import set_level
 from manager.core.compatibility import get_level, raise_schema_and_keep_level
 from manager.core.objects.cluster import Cluster
+from manager.core.objects.network import Network
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import RolloutCommand
 from manager.core.store.codec import FieldReader
@@ -26,6 +28,8 @@ from manager.core.store.snapshot import decode_snapshot, encode_snapshot
 from manager.core.store.state import StoreState
 from manager.core.validate.labels import check_service_labels
 from manager.gateway.core.drain import compute_drain_policy
+from manager.gateway.core.labels import HttpSettings, http_settings, parse_http_labels
+from manager.gateway.core.routes import build_route
 from manager.loops.service_views import build_service_view
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.core.store.builders import state_after
@@ -117,6 +121,35 @@ async def test_stop_delay_and_drain_order_follow_the_level(level, delay_s, stops
         view = cluster.store.view()
         assert compute_drain_policy(view, task.id).delay_s == delay_s
         assert build_service_view(view, service_id, {}).drains_stop_first is stops_first
+
+
+@pytest.mark.parametrize(
+    ("level", "retry", "repeats"),
+    [
+        (NEW, None, False),
+        (NEW, "idempotent", True),
+        (CompatibilityLevel.V0_4, None, True),
+        (CompatibilityLevel.V0_4, "never", False),
+    ],
+)
+async def test_retries_follow_the_label_or_else_the_level(level, retry, repeats) -> None:
+    labels = {"skep.http.port": "80"} | ({"skep.http.retry": retry} if retry else {})
+    async with service_cluster() as cluster:
+        await set_level(cluster.cluster.env, level)
+        service_id = await cluster.create(replace(rollout_spec("old", 2), Labels=labels))
+        network = Network(id="n", spec=NetworkSpec(Name="front"))
+
+        route = build_route(cluster.store.view(), cluster.service(service_id), network, ())
+
+        assert route.repeats_requests is repeats
+
+
+def test_retry_label_is_refused_if_invalid_but_ignored_if_an_older_release_stored_it() -> None:
+    labels = {"skep.http.port": "80", "skep.http.retry": "3"}
+
+    with pytest.raises(InvalidSpec, match="expected idempotent or never"):
+        parse_http_labels(labels)
+    assert http_settings(labels) == HttpSettings(port=80)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,12 @@ from __future__ import annotations
 import pytest
 
 from api.types.gateway import HttpRoute, Split, TaskProtocol
-from engine.gateway.core.haproxy.backends import build_servers, needs_trailer_filter
+from engine.gateway.core.haproxy.backends import (
+    build_servers,
+    is_repeatable_backend,
+    needs_trailer_filter,
+)
+from engine.gateway.core.haproxy.entries import ROUTES, EntryKey, build_entries
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
 
@@ -24,13 +29,28 @@ def protocols(slot: RouteSlot) -> dict[str, list[str]]:
 @pytest.mark.parametrize(
     ("protocol", "expected"),
     [
-        (TaskProtocol.AUTO, {"7.stable": ["h1"], "7.stable.repeatable": ["h1"], "7.grpc": ["h2"]}),
-        (TaskProtocol.HTTP1, {"7.stable": ["h1"], "7.stable.repeatable": ["h1"]}),
-        (TaskProtocol.H2C, {"7.stable": ["h2"], "7.stable.repeatable": ["h2"], "7.grpc": ["h2"]}),
+        (TaskProtocol.AUTO, {"7.stable": ["h1"], "7.grpc": ["h2"]}),
+        (TaskProtocol.HTTP1, {"7.stable": ["h1"]}),
+        (TaskProtocol.H2C, {"7.stable": ["h2"], "7.grpc": ["h2"]}),
     ],
 )
 def test_protocol_decides_the_servers(protocol: TaskProtocol, expected: object) -> None:
     assert protocols(slot_with(RouteSlot(number=7), "a", protocol=protocol)) == expected
+
+
+@pytest.mark.parametrize(
+    ("tasks", "repeats", "expected"),
+    [("abc", True, ["7.stable.repeatable"]), ("ac", True, []), ("abc", False, [])],
+)
+def test_only_a_side_with_a_spare_task_repeats_requests_and_only_if_asked(
+    tasks: str, repeats: bool, expected: list[str]
+) -> None:
+    split = Split(period="p", share=5, canaries=("c",))
+    slot = slot_with(RouteSlot(number=7), *tasks, split=split, repeats_requests=repeats)
+
+    plan = build_entries(slot)[EntryKey(ROUTES, str(slot.serial))]
+
+    assert list(filter(is_repeatable_backend, plan.split("~"))) == expected
 
 
 def test_only_a_split_uses_backends_that_read_trailers() -> None:
