@@ -134,6 +134,12 @@ HTTP_RETRIES: Final = BehaviorChange(
     "is sent once more, to another task",
     level=CompatibilityLevel.V0_4,
 )
+JOINS_BEHIND_NAT: Final = BehaviorChange(
+    "a join from behind NAT without `--advertise-addr`",
+    "succeeds, although overlay networks do not reach the node",
+    "is refused",
+    level=CompatibilityLevel.V0_4,
+)
 
 DRAIN_BUDGET: Final = _for_all_levels(
     "a drain",
@@ -420,6 +426,27 @@ CORRECTIONS: Final = (
         "a node whose tunnels are blocked",
         "gets new tasks, and updates and drains onto it succeed",
         "gets only the tasks that are bound to it, and updates and drains onto it wait",
+    ),
+    _for_all_levels(
+        "a slow or broken link to the leader, a scarce disk, or a subnet that hides a node's "
+        "network",
+        "is not reported",
+        "is a warning of `skep status`, so `--strict` exits with 1",
+    ),
+    _for_all_levels(
+        "a full disk, a stopped task, a hanging pull or gateway, or a firewall that stays flushed",
+        "is at most a warning",
+        "is an error of `skep status`",
+    ),
+    _for_all_levels(
+        "a new automatic subnet",
+        "may overlap a node's own network",
+        "avoids the networks of all nodes",
+    ),
+    _for_all_levels(
+        "the MTU of a container's routes on an overlay network without the MTU option",
+        "stays as it was created",
+        "follows the narrowest link between nodes",
     ),
     _for_all_levels(
         "a wrong clock, a dropped published port, or a start that is overdue",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from api.compatibility import JOINS_BEHIND_NAT
 from api.engineless import has_engine
 from api.errors import Forbidden, InvalidArgument
 from api.swarm_errors import InvalidJoinToken, NoLeader
@@ -10,6 +11,7 @@ from manager.cluster.ca.sign import roots_pem
 from manager.cluster.ca.status import get_certificate_status
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
+from manager.core.compatibility import is_withheld
 from manager.ports.leader_ca import LeaderCA
 from manager.ports.leadership import Leadership
 from manager.rpc.auth import caller
@@ -54,7 +56,10 @@ class CAService:
     ) -> GetSourceAddressResponse:
         """Return the caller's address, and those at which other nodes reach this manager."""
         response = GetSourceAddressResponse(source=context.connection.peer_host)
-        node = self._env.store.view().nodes.get(self._env.node_id)
+        view = self._env.store.view()
+        if is_withheld(view, JOINS_BEHIND_NAT):
+            return response  # without direct addresses, the caller has no proof of NAT, and joins
+        node = view.nodes.get(self._env.node_id)
         if node is not None and node.manager is not None and has_engine(node.description):
             addresses = [node.manager.address]
             if host := node.data_path_address:

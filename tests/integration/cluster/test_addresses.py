@@ -300,6 +300,12 @@ def test_join_from_behind_nat_names_the_flag(start_hosts: StartHosts, role: str)
     assert list((hidden.root / "data/swarm").glob("*")) == []
     assert len(manager.get("/nodes")) == 1
 
+    if role == "worker":  # release 0.3.0 admitted such a node
+        manager.skep("compatibility", "set", "0.3.0")
+        join(hidden, manager, role)
+        hidden.docker("swarm", "leave")
+        manager.docker("node", "rm", "--force", hidden.hostname)
+
     join(hidden, manager, role, "--advertise-addr", router.address)
     serve_on(manager, hidden)
     wait_for_page(host_netns(manager), manager.address, 8080)
