@@ -209,7 +209,11 @@ def _describe_source(view: View, claim: Claim) -> tuple[ClaimState, str]:
     ]
     if not live:
         return ClaimState.UNUSED, "no task mounts it"
-    running = [task for task in live if task.status.State is TaskState.RUNNING]
+    running = [
+        task
+        for task in live
+        if task.status.State is TaskState.RUNNING and is_up(view.nodes.get(task.node_id))
+    ]
     return _describe_tasks(view, running or tasks)
 
 

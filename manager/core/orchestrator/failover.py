@@ -4,25 +4,27 @@
                     the old task *stands in*, and keeps its traffic
 
 A task with data cannot overlap with its replacement, which waits for the data as in any stop-first
-handover. If the node returns first, the replacement is a duplicate, and the old task stays.
+handover. If the node returns first, the replacement is a duplicate, and the old task stays. A task
+with a claim also stays wanted while its node is out of reach, since stopping it would gain nothing.
 """
 
 from __future__ import annotations
 
 from api.types.nodes import NodeAvailability
-from api.types.tasks import TaskState
+from api.types.tasks import RestartCondition, TaskState
 from manager.claims.core.labels import is_stateful
 from manager.core.objects.task import Task
+from manager.core.orchestrator.defaults import restart_policy
 from manager.core.orchestrator.draft import ServiceDraft
-from manager.core.orchestrator.view import is_down_but_serving, is_up
+from manager.core.orchestrator.view import is_up
 from manager.core.scheduler.requirements import list_cluster_mounts
 from manager.drain.core.lifecycle import is_healthy
 
 
 def may_stand_in(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a task of a down node keeps serving until a replacement does."""
+    """Return whether a task of a down node keeps running until a replacement does."""
     node = draft.nodes.get(task.node_id)
-    if node is None or not is_down_but_serving(node):
+    if node is None or is_up(node) or not (node.is_serving or _may_await_node(draft, task)):
         return False
     if not task.slot or task.desired_state is not TaskState.RUNNING or not is_healthy(task):
         return False
@@ -31,8 +33,20 @@ def may_stand_in(draft: ServiceDraft, task: Task) -> bool:
 
 def may_overlap(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task's replacement may start beside it: they share no data."""
-    has_data = is_stateful(draft.service_for(task).spec) or draft.view.has_claims
-    return not has_data and not list_cluster_mounts(task.spec)
+    return not _has_claim(draft, task) and not list_cluster_mounts(task.spec)
+
+
+def _has_claim(draft: ServiceDraft, task: Task) -> bool:
+    return is_stateful(draft.service_for(task).spec) or draft.view.has_claims
+
+
+def _may_await_node(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a task is bound to its node, and would be restarted after a power cut."""
+    if not draft.view.may_hand_over or not _has_claim(draft, task):
+        return False
+    policy = restart_policy(task.spec)
+    may_restart = policy.condition is not RestartCondition.NONE and not policy.max_attempts
+    return may_restart and draft.service.job is None
 
 
 def has_healthy_successor(draft: ServiceDraft, tasks: list[Task]) -> bool:

@@ -74,14 +74,15 @@ def test_replacement_tells_its_node_which_volumes_must_exist(machine, cluster) -
 
 @pytest.mark.parametrize("cause", ["drained", "down"])
 def test_slot_waits_for_its_node_and_says_so(machine, cluster, cause) -> None:
-    nodes = get_running_nodes(cluster)
+    nodes, old = get_running_nodes(cluster), get_task(cluster, 1)
     if cause == "drained":
         machine.set_availability(nodes[1], "drain", pause_s=30)
     else:
         machine.lose_or_regain_node(nodes[1], loses_power=False, pause_s=30)
 
     reason = f"waits for the volume data-1 on host-{nodes[1]}, which is {cause}"
-    assert get_task(cluster, 1).status.Err == reason
+    tasks = live_tasks(cluster.view, cluster.services[0])
+    assert [task.status.Err for task in tasks if task.slot == 1 and task.id != old.id] == [reason]
     assert (list_claims(cluster.env)[0].State, list_claims(cluster.env)[0].Reason) == (
         "waiting",
         reason,
@@ -89,6 +90,7 @@ def test_slot_waits_for_its_node_and_says_so(machine, cluster, cause) -> None:
 
     machine.converge(finishes_rollouts=True)
     assert get_running_nodes(cluster) == nodes
+    assert (get_task(cluster, 1).id == old.id) is (cause == "down")
 
 
 def test_slot_of_a_removed_node_waits_until_its_claim_is_moved(machine, cluster) -> None:

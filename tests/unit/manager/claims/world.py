@@ -55,7 +55,8 @@ class DataShop(Shop):
         return sorted(task.node_id for task in tasks if task.status.State is TaskState.RUNNING)
 
     def get_reason(self, name):
-        (reason,) = {task.status.Err for task in live_tasks(self.view, self.get(name))}
+        tasks = live_tasks(self.view, self.get(name))
+        (reason,) = {task.status.Err for task in tasks if task.status.State < TaskState.RUNNING}
         return reason
 
     def change_node(self, node_id, **fields):

@@ -99,6 +99,36 @@ def test_stateful_task_outlasts_any_absence_of_its_daemon() -> None:
     assert [task for task in world.tasks.values() if task.desired_state <= S.RUNNING] == [old]
 
 
+@pytest.mark.parametrize(("condition", "is_kept"), [("any", True), ("none", False)])
+def test_stateful_task_outlasts_a_partition_if_a_power_cut_would_restart_it(
+    condition: str, is_kept: bool
+) -> None:
+    service = spec(replicas(1), restart=RestartPolicy(Condition=condition))
+    world = settled(World(replace(service, Labels={"skep.stateful": "true"})))
+    (old,) = world.running()
+    world.schedule = lambda: None  # type: ignore[method-assign] # its claim fits no other node
+
+    world.set_node(old.node_id, state="down")
+    world.settle_for(60 * SECOND_NS)
+    assert len(world.tasks) == 2  # the replacement names the volume that it waits for
+    world.set_node(old.node_id)
+    world.orchestrate()
+
+    (wanted,) = (task for task in world.tasks.values() if task.desired_state <= S.RUNNING)
+    assert (wanted.id == old.id) is is_kept
+
+
+def test_stateful_task_is_stopped_once_its_replacement_has_another_node() -> None:
+    world = settled(World(replace(spec(replicas(1)), Labels={"skep.stateful": "true"})))
+    (old,) = world.running()
+
+    world.set_node(old.node_id, state="down")
+    world.settle()
+
+    assert world.tasks[old.id].desired_state is S.SHUTDOWN
+    assert [task.node_id != old.node_id for task in world.running()] == [True]
+
+
 def test_task_is_given_up_when_its_node_gets_out_of_reach() -> None:
     world = settled(World(spec(replicas(1))))
     (old,) = world.running()
