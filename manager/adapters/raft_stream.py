@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import deque
 from contextlib import AbstractAsyncContextManager
 from typing import NoReturn
@@ -35,6 +36,8 @@ class Outbox:
         self._changed = asyncio.Event()
         self.idle_call: ClientCall | None = None
         """The stream, while its task has nothing to send."""
+        self.connected_s: float | None = None
+        """When the stream took the greeting; None while it connects."""
 
     def put(self, message: Message) -> bool:
         """Send a message at once if possible, or queue it; return False if the queue is full."""
@@ -91,11 +94,12 @@ async def stream_messages(outbox: Outbox, channel: Channel, greeting: Greeting) 
     Errors:  the stream's SkepError, StreamEnded, TimeoutError. Messages already taken
              from the queue are lost.
     """
-    address = outbox.address
+    address, outbox.connected_s = outbox.address, None
     call = Stub(channel, "skep.v1.Raft").Step()
     call.add_done_callback(lambda _: outbox.wake())
     try:
         await write_request(channel, call, StepRequest(greeting=greeting), _GREETING_TIMEOUT_S)
+        outbox.connected_s = time.monotonic()
         call.connection.limit_kernel_backlog()
         while True:
             while not (messages := outbox.take()) and not call.done():

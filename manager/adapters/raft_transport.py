@@ -172,7 +172,7 @@ class GrpcRaftTransport:
         The first message is a greeting with this member's address. A learner that restarts at a new
         address sends nothing else, so without the greeting no peer would learn that address.
         """
-        failures, has_greeted = 0, False
+        failures, has_greeted, is_lost = 0, False, False
         while True:
             if has_greeted:
                 await wait_first(*(outbox.wait_changed() for outbox in peer.outboxes))
@@ -188,18 +188,22 @@ class GrpcRaftTransport:
                 )
             except (SkepError, StreamEnded, TimeoutError) as error:
                 # A stream that ends immediately may have been refused, so it counts as a failure.
-                was_stable = time.monotonic() - started_s > _STABLE_AFTER_S
+                now_s = time.monotonic()
+                was_stable = now_s - (peer.control.connected_s or now_s) > _STABLE_AFTER_S
                 has_greeted = has_greeted or was_stable
-                failures = 1 if was_stable else failures + 1
-                self._on_stream_lost(peer, address, error, failures)
+                # An attempt that has timed out was a pause in itself.
+                failures = 1 if now_s - started_s > _STABLE_AFTER_S else failures + 1
+                if was_stable or not is_lost:
+                    reason = str(error) or "no answer"
+                    log.info("raft.peer_lost", peer=peer.raft_id, address=address, reason=reason)
+                is_lost = True
+                self._on_stream_lost(peer, error)
             finally:
                 for channel in peer.channels:
                     await channel.close()
             await asyncio.sleep(_BACKOFF.delay_s(failures, random.random()))  # noqa: S311 - only jitter
 
-    def _on_stream_lost(self, peer: _Peer, address: str, error: Exception, failures: int) -> None:
-        if failures == 1:
-            log.info("raft.peer_lost", peer=peer.raft_id, address=address, reason=str(error))
+    def _on_stream_lost(self, peer: _Peer, error: Exception) -> None:
         for outbox in peer.outboxes:
             outbox.clear()
         assert self._events is not None

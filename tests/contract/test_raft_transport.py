@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
@@ -13,8 +14,10 @@ from typing import Any
 import grpc.aio
 import pytest
 import pytest_asyncio
+from structlog.testing import capture_logs
 
 from api.errors import InvalidArgument
+from manager.adapters import raft_stream, raft_transport
 from manager.adapters.raft_stream import Outbox
 from manager.adapters.raft_transport import GrpcRaftTransport
 from manager.core.raft.messages import Entry, Message, MessageKind, Snapshot, SnapshotMeta
@@ -218,6 +221,21 @@ async def test_unreachable_peer_is_reported_and_reconnected(sender: Sender) -> N
 
         await wait_for(arrives, "a message")
     assert 2 == receiver.received[0].index, "lost messages are not resent"
+
+
+async def test_silent_peer_is_logged_once(sender: Sender, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(raft_stream, "_GREETING_TIMEOUT_S", 0.03)
+    monkeypatch.setattr(raft_transport, "_STABLE_AFTER_S", 0.02)
+
+    def has_failed_thrice() -> bool:
+        sender.send(1)
+        return len(sender.events.unreachable) >= 3
+
+    with socket.create_server(("127.0.0.1", 0)) as silent, capture_logs() as logs:
+        sender.peers.set_address(2, f"127.0.0.1:{silent.getsockname()[1]}")
+        await wait_for(has_failed_thrice, "three attempts")
+
+    assert [log["reason"] for log in logs if log["event"] == "raft.peer_lost"] == ["no answer"]
 
 
 async def test_unknown_peer_is_reported_unreachable(sender: Sender) -> None:
