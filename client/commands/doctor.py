@@ -26,6 +26,7 @@ from client.core.diagnosis import (
     diagnose_managers,
     diagnose_node,
     diagnose_secrets,
+    explain_disk_problem,
     format_node_problem,
     is_about_path,
     is_known,
@@ -91,7 +92,10 @@ def _diagnose(api: ApiClient) -> list[str]:
         if info.Swarm.ControlAvailable and info.Swarm.Error != MANAGER_TIMEOUT_MESSAGE:
             problems += _probe("managers", _diagnose_cluster, api)
     problems += _probe("network", _diagnose_networks, api)
-    return problems + _probe("node", _diagnose_health, api, problems)
+    try:
+        return _add_health(api, problems)
+    except (SkepError, OSError) as error:
+        return [*problems, f"node: the check failed: {error}"]
 
 
 def _probe(
@@ -153,17 +157,15 @@ def _diagnose_networks(api: ApiClient) -> list[str]:
         return []
 
 
-def _diagnose_health(api: ApiClient, known: Sequence[str]) -> list[str]:
-    """Return the errors that the daemon finds itself, apart from those that are known."""
+def _add_health(api: ApiClient, problems: Sequence[str]) -> list[str]:
+    """Return the problems with the errors that the daemon finds itself, each only once."""
     findings = _fetch_permitted_problems(api)
+    known = [explain_disk_problem(problem, findings) for problem in problems]
+    findings = [finding for finding in findings if not is_known(finding, known)]
     for finding in findings:
         if finding.Level is not FindingLevel.ERROR:
             print_warning(format_node_problem(finding))
-    return [
-        format_node_problem(finding)
-        for finding in findings
-        if finding.Level is FindingLevel.ERROR and not is_known(finding, known)
-    ]
+    return known + [format_node_problem(f) for f in findings if f.Level is FindingLevel.ERROR]
 
 
 def _fetch_permitted_problems(api: ApiClient) -> list[Finding]:

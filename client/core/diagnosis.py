@@ -18,6 +18,7 @@ _MIN_FREE_BYTES = 1 << 29
 # node has been offline, or its renewals have been rejected, for weeks.
 _EXPIRY_MARGIN = timedelta(days=7)
 _EXPIRY_MARGIN_FRACTION = 0.15
+_FREE_AT = " MiB are free at "
 _OPEN_PORT = ": start its daemon, or open TCP to "
 
 
@@ -57,7 +58,7 @@ def diagnose_disk(directory: str, free_bytes: int) -> list[str]:
     """Report low free space on the data root's disk."""
     if free_bytes >= _MIN_FREE_BYTES:
         return []
-    return [f"disk: {free_bytes >> 20} MiB are free at {directory}"]
+    return [f"disk: {free_bytes >> 20}{_FREE_AT}{directory}"]
 
 
 def diagnose_node(swarm: SwarmInfoView) -> list[str]:
@@ -105,6 +106,15 @@ def is_known(finding: Finding, problems: Sequence[str]) -> bool:
         addresses = (problem.partition(_OPEN_PORT)[2] for problem in problems)
         return any(f" {address} " in finding.Message for address in addresses if address)
     return any(finding.Message in problem for problem in problems)
+
+
+def explain_disk_problem(problem: str, findings: Sequence[Finding]) -> str:
+    """Return the line about free space with the node's finding about that disk, if it has one."""
+    directory = problem.partition(_FREE_AT)[2]
+    for finding in findings if directory else ():
+        if finding.Message.startswith(f"the disk of {directory} "):
+            return f"{problem}: {finding.Message}"
+    return problem
 
 
 def format_node_problem(finding: Finding) -> str:

@@ -6,6 +6,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from agent.core.disk_space import DiskUse, SpaceLevel, describe_space
+from api.types.overview import Finding, FindingLevel
 from client.core.diagnosis import (
     ClusterStatusView,
     MemberStatusView,
@@ -14,6 +16,8 @@ from client.core.diagnosis import (
     diagnose_disk,
     diagnose_managers,
     diagnose_node,
+    explain_disk_problem,
+    is_known,
 )
 
 ISSUED = datetime(2026, 1, 1, tzinfo=UTC)
@@ -31,6 +35,24 @@ def test_healthy_node_has_no_problems() -> None:
 
 def test_a_disk_that_is_nearly_full_is_named() -> None:
     assert ["disk: 3 MiB are free at /data"] == diagnose_disk("/data", 3 << 20)
+
+
+@pytest.mark.parametrize(("path", "is_same"), [("/data", True), ("/data/swarm", False)])
+def test_full_disk_is_named_once(path: str, is_same: bool) -> None:
+    full = describe_space(path, SpaceLevel.FULL, [DiskUse.DATA], None, lacks_inodes=False)
+    finding = Finding(
+        Level=FindingLevel.ERROR,
+        Reason=full.reason,
+        Kind="node",
+        Name="a",
+        Message=full.message,
+        Command="skep doctor",
+    )
+
+    line = explain_disk_problem(diagnose_disk("/data", 0)[0], [finding])
+
+    assert line.startswith("disk: 0 MiB are free at /data")
+    assert is_known(finding, [line]) is is_same
 
 
 @pytest.mark.parametrize(
