@@ -10,6 +10,7 @@ PATH_REASONS: Final = {
     PathFault.SILENT: "path-silent",
     PathFault.BLOCKED: "path-blocked",
     PathFault.LOSES_LARGE_PACKETS: "path-mtu",
+    PathFault.LOSSY: "path-lossy",
 }
 """The `Reason` of a finding about each fault."""
 
@@ -27,6 +28,11 @@ def describe_remedy(path: BrokenPath) -> str:
             )
         case PathFault.BLOCKED:
             return f"the machines answer, but their tunnel does not: open {port} in both directions"
+        case PathFault.LOSSY:
+            return (
+                "their tunnel loses many packets: check the links in between for errors and "
+                f"overload, and the firewalls for a rate limit on UDP port {path.port}"
+            )
         case PathFault.LOSES_LARGE_PACKETS:
             size = f"packets above {path.mtu_bytes} bytes" if path.mtu_bytes else "large packets"
             return (

@@ -32,6 +32,12 @@ class PathFault(StrEnum):
     SILENT = "silent"  # neither the tunnel nor the peer's machine answers
     BLOCKED = "blocked"  # the machine answers, but the tunnel does not
     LOSES_LARGE_PACKETS = "loses-large-packets"
+    LOSSY = "lossy"  # a quarter of the round trips fail, or more
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether the path carries no packets at all."""
+        return self in (PathFault.SILENT, PathFault.BLOCKED)
 
 
 class BrokenPath(Struct, frozen=True, kw_only=True):

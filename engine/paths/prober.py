@@ -143,7 +143,10 @@ class Prober:
     def _describe(self, path: Path) -> BrokenPath | None:
         """Return a path's report; None until its machine has been checked."""
         key, mtu_bytes = path.key, 0
-        if not self._monitor.is_long_withdrawn(path):
+        is_withdrawn = self._monitor.is_long_withdrawn(path)
+        if path.loss.is_high and not (is_withdrawn and path.is_failed):
+            fault = PathFault.LOSSY  # the search for the largest size means nothing then
+        elif not is_withdrawn:
             fault = PathFault.LOSES_LARGE_PACKETS
             overhead_bytes = -default_mtu(key.address, is_encrypted=key.is_encrypted, link_mtu=0)
             mtu_bytes = path.sizes.limit_bytes + overhead_bytes

@@ -182,6 +182,9 @@ FAULTS = {
     "one-link": Fault(_cut_one_link, Harm.BETWEEN_TWO_NODES, "reach", _FOREVER),
     "firewall-flushed": Fault(_flush_firewall, Harm.AT_THE_NODE, "", _FOREVER),
     "tunnel-port-blocked": Fault(_block("udp dport 4789"), Harm.AT_THE_NODE, "4789", _FOREVER),
+    "lossy-tunnel": Fault(
+        _block("udp dport 4789 numgen random mod 2 == 0"), Harm.BETWEEN_TWO_NODES, "4789", _FOREVER
+    ),
     "manager-port-blocked": Fault(_block("tcp dport 2377"), Harm.NONE),
     "slow-link": Fault(_shape_link, Harm.NONE, "", _FOREVER),
     "disk-full": Fault(_fill_disk, Harm.AT_THE_NODE, "disk", restarts=True),

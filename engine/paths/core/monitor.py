@@ -46,7 +46,7 @@ class PathMonitor:
         self._busy: OrderedDict[Path, int] = OrderedDict()  # with the tick of the last traffic
         self._waiting: dict[Path, None] = {}
         self._withdrawn: dict[Path, None] = {}
-        self._limited: dict[Path, None] = {}
+        self._impaired: dict[Path, None] = {}
         self._sent: OrderedDict[int, _SentProbe] = OrderedDict()
         self._round_at = self._unused_round_at = 0
 
@@ -85,11 +85,11 @@ class PathMonitor:
         return [path for path in self._withdrawn if path.is_failed]
 
     def list_broken(self) -> list[Path]:
-        """Return the paths that have been withdrawn for some time, or that lose large packets."""
+        """Return the paths that have been withdrawn for some time, or that lose packets."""
         return [
             path
-            for path in self._withdrawn | self._limited
-            if self.is_long_withdrawn(path) or path.sizes.limit_bytes
+            for path in self._withdrawn | self._impaired
+            if self.is_long_withdrawn(path) or path.is_impaired
         ]
 
     def is_long_withdrawn(self, path: Path) -> bool:
@@ -146,10 +146,10 @@ class PathMonitor:
                 size_checks += bool(large_probes)
                 probes += large_probes
             due.append((path, probes))
-            if path.sizes.limit_bytes:
-                self._limited[path] = None
-            elif self._limited:
-                self._limited.pop(path, None)
+            if path.is_impaired:
+                self._impaired[path] = None
+            elif self._impaired:
+                self._impaired.pop(path, None)
         self._waiting = {path: None for path, _ in due if path.is_waiting}
         return [self._register(path, probe) for path, probes in due for probe in probes]
 
@@ -210,10 +210,10 @@ class PathMonitor:
         return self._token, probe
 
     def _forget(self, path: Path) -> None:
-        for paths in (self._busy, self._waiting, self._withdrawn, self._limited):
+        for paths in (self._busy, self._waiting, self._withdrawn, self._impaired):
             paths.pop(path, None)
 
 
 def _is_changing(path: Path) -> bool:
     is_held = path.withdrawn_at is not None and not path.is_failed
-    return is_held or (path.has_answered and path.is_checking_sizes)
+    return is_held or path.loss.is_high or (path.has_answered and path.is_checking_sizes)

@@ -16,6 +16,7 @@ from math import ceil
 from typing import Final, NamedTuple
 
 from engine.paths.core.frames import SMALL_BYTES, ProbeKind
+from engine.paths.core.loss import LossMeter
 from engine.paths.core.routes import PathKey, PathSpec, Route
 from engine.paths.core.sizes import SizeSearch
 
@@ -49,6 +50,7 @@ class Path:
         self.is_failed = False
         self.withdrawn_at: int | None = None
         self.sizes = SizeSearch(0)
+        self.loss = LossMeter()
         self._size_due = 0
         self._usual: Probe | None = None  # the small probe that was last answered
         self._usual_spec = spec  # the spec for which that probe is right
@@ -68,6 +70,11 @@ class Path:
     def is_about_to_fail(self) -> bool:
         """Whether a burst is lost too, so that chance is an unlikely cause."""
         return len(self._unanswered) >= _ROUNDS_TO_FAIL - 1
+
+    @property
+    def is_impaired(self) -> bool:
+        """Whether the path loses large packets, or many of any size."""
+        return bool(self.sizes.limit_bytes) or self.loss.is_high
 
     @property
     def is_checking_sizes(self) -> bool:
@@ -90,7 +97,9 @@ class Path:
         self._next_route = 0
         if self._usual_spec is not self.spec:
             self._review_usual_probe()
-        return [self._usual or Probe(self.spec.routes[0], ProbeKind.ECHO)]
+        probe = self._usual or Probe(self.spec.routes[0], ProbeKind.ECHO)
+        self.loss.on_sent(probe, tick)
+        return [probe]
 
     def check_sizes(self, tick: int) -> list[Probe]:
         """Return the large probes that are due. Call it after `start_round` has returned probes."""
@@ -121,7 +130,9 @@ class Path:
             self.sizes.on_answer(probe.size_bytes)
             if self.sizes.is_idle:
                 self._size_due = tick + _SIZE_CHECK_TICKS
-        elif sent > self._answered_at:  # a round's first answer is that of its best route
+            return
+        self.loss.on_answer(probe, sent)
+        if sent > self._answered_at:  # a round's first answer is that of its best route
             self._usual, self._answered_at = probe, sent
             sample = min(tick - sent, _MAX_ROUND_TRIP_TICKS)
             self._round_trip = max(sample, self._round_trip * _ROUND_TRIP_DECAY)
@@ -167,6 +178,7 @@ class Path:
         self.is_failed = True
         self._unanswered.clear()
         self.sizes.abort()
+        self.loss.discard_pending()
         if self.withdrawn_at is None:
             self.withdrawn_at = tick
 

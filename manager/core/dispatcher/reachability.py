@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from api.engineless import has_engine
-from api.types.node_health import BrokenPath, PathFault
+from api.types.node_health import BrokenPath
 from api.types.nodes import NodeState
 from api.wire_version import supported_version
 from manager.core.dispatcher.network_members import is_target
@@ -78,9 +78,7 @@ def is_within_reach(
 
     paths_to:  the broken paths to the node, by the reporting node.
     """
-    reporters = {
-        id_ for id_, path in paths_to.items() if path.fault is not PathFault.LOSES_LARGE_PACKETS
-    }
+    reporters = {id_ for id_, path in paths_to.items() if path.fault.is_closed}
     if not is_host_up and (has_older_nodes or len(reporters) >= _CONCLUSIVE_REPORTS):
         return False
     if is_host_up and not reporters:

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.types.node_health import BrokenPath, HealthReport, PathFault
+from api.types.node_health import BrokenPath, HealthReport
 from api.types.nodes import NodeState
 from manager.core.network_keys import is_encrypted
 from manager.core.scheduler.cut_off import NONE_CUT_OFF, CutOffNodes
@@ -27,7 +27,7 @@ def find_cut_off(view: View, reports: Mapping[str, HealthReport]) -> CutOffNodes
     reports = {node_id: reports[node_id] for node_id in reports.keys() & ready_ids}
 
     def is_closed(path: BrokenPath) -> bool:
-        return path.node_id in ready_ids and path.fault is not PathFault.LOSES_LARGE_PACKETS
+        return path.node_id in ready_ids and path.fault.is_closed
 
     plain_links = build_links(reports, lambda path: is_closed(path) and not path.is_encrypted)
     node_ids = frozenset(blame_nodes(view, plain_links, len(ready_ids)))

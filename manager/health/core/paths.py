@@ -56,7 +56,7 @@ def _report_group(
     peers = join_names([_describe_node(nodes[peer_id]) for peer_id in peer_ids])
     if len(peer_ids) > 1 and len(node_ids) + len(peer_ids) == len(nodes):
         peers = f"all {len(peer_ids)} other nodes, {peers}"
-    if len(node_ids) == 1 < len(peer_ids) and path.fault is not PathFault.LOSES_LARGE_PACKETS:
+    if len(node_ids) == 1 < len(peer_ids) and path.fault.is_closed:
         message = f"{side} is cut off, and cannot reach {peers}"
     else:
         message = f"{side} cannot reach {peers}"

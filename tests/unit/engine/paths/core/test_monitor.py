@@ -316,3 +316,28 @@ def test_unused_partner_is_probed_slowly_and_reported() -> None:
     world.run(4 * SECOND)
 
     assert [path.key for path in world.monitor.list_broken()] == [key(0)]
+
+
+def test_lossy_path_is_reported_within_15_s_and_until_it_recovers() -> None:
+    world = World()
+    world.run(30 * SECOND)
+
+    world.links[0].loss = 0.3
+    world.run(15 * SECOND)
+    assert [path.loss.is_high for path in world.monitor.list_broken()] == [True]
+    world.links[0].loss = 0
+    world.run(15 * SECOND)
+
+    assert world.monitor.list_broken() == []
+
+
+@pytest.mark.parametrize("link", [Link(loss=0.01), Link(ignores_pings=True)])
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_slight_loss_late_answers_and_ignored_pings_are_no_loss(link: Link, is_busy: bool) -> None:
+    world = World()
+    world.links[0], world.busy = link, {0} if is_busy else set()
+
+    for second in range(300):
+        link.round_trip_ticks = 1 + second % 3
+        world.run(SECOND)
+        assert not any(path.loss.is_high for path in world.monitor.list_broken())
