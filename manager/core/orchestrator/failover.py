@@ -33,16 +33,17 @@ def may_stand_in(draft: ServiceDraft, task: Task) -> bool:
 
 def may_overlap(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task's replacement may start beside it: they share no data."""
-    return not _has_claim(draft, task) and not list_cluster_mounts(task.spec)
+    return not has_claim(draft, task) and not list_cluster_mounts(task.spec)
 
 
-def _has_claim(draft: ServiceDraft, task: Task) -> bool:
+def has_claim(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a task's data binds it to its node."""
     return is_stateful(draft.service_for(task).spec) or draft.view.has_claims
 
 
 def _may_await_node(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task is bound to its node, and would be restarted after a power cut."""
-    if not draft.view.may_hand_over or not _has_claim(draft, task):
+    if not draft.view.may_hand_over or not has_claim(draft, task):
         return False
     policy = restart_policy(task.spec)
     may_restart = policy.condition is not RestartCondition.NONE and not policy.max_attempts

@@ -15,13 +15,13 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.tasks import PORT_TIMEOUT_LABEL, RestartCondition, TaskState
+from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, RestartCondition, TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import SetWaitReason
 from manager.core.orchestrator.crash_loops import EARLY_EXIT_NS, count_crashes
 from manager.core.orchestrator.defaults import SECOND_NS, RestartSettings, restart_policy
 from manager.core.orchestrator.draft import ServiceDraft, get_slot_key
-from manager.core.orchestrator.failover import has_healthy_successor, may_stand_in
+from manager.core.orchestrator.failover import has_claim, has_healthy_successor, may_stand_in
 from manager.core.orchestrator.move import is_move_in_progress
 from manager.core.orchestrator.view import (
     is_schedulable,
@@ -241,12 +241,15 @@ def _restart(draft: ServiceDraft, task: Task) -> None:
     consecutive_early_exits = (
         task.consecutive_early_exits + 1 if has_same_spec and _exited_early(task) else 0
     )
+    # Such a task has waited for its node, and is no crash that the delay should slow down.
+    has_waited = task.status.Err.endswith(NODE_RESTARTED) and has_claim(draft, task)
+    delay_ns = 0 if has_waited else policy.delay_ns
     draft.create(
         TaskState.READY,
         slot=task.slot,
         node_id="" if task.slot else task.node_id,
         version=version,
-        start_ns=draft.now_ns + max(policy.delay_ns, crash_backoff_ns(consecutive_early_exits)),
+        start_ns=draft.now_ns + max(delay_ns, crash_backoff_ns(consecutive_early_exits)),
         attempt=task.attempt + 1 if has_same_spec else 0,
         restart_times_ns=restart_times_ns if policy.window_ns else [],
         consecutive_early_exits=consecutive_early_exits,

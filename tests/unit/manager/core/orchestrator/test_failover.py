@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from api.types.services import UpdateConfig
-from api.types.tasks import RestartPolicy, TaskState
+from api.types.tasks import NODE_RESTARTED, RestartPolicy, TaskState
 from manager.core.orchestrator.defaults import SECOND_NS
 from tests.unit.manager.core.orchestrator.world import World, replicas, spec
 
@@ -116,6 +116,19 @@ def test_stateful_task_outlasts_a_partition_if_a_power_cut_would_restart_it(
 
     (wanted,) = (task for task in world.tasks.values() if task.desired_state <= S.RUNNING)
     assert (wanted.id == old.id) is is_kept
+
+
+def test_stateful_task_that_died_with_its_node_is_restarted_at_once() -> None:
+    world = settled(World(replace(spec(replicas(1)), Labels={"skep.stateful": "true"})))
+    (old,) = world.running()
+    world.set_state(old.id, S.FAILED)
+    ended = world.tasks[old.id]
+    world.tasks[old.id] = replace(ended, status=replace(ended.status, Err=NODE_RESTARTED))
+    returned_ns = world.now_ns
+
+    world.settle()
+
+    assert [task.running_ns for task in world.running()] == [returned_ns]
 
 
 def test_stateful_task_is_stopped_once_its_replacement_has_another_node() -> None:
