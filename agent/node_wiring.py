@@ -127,6 +127,7 @@ def new_node(
     get_plugin_tasks = cache(lambda: plugin_controller.PluginTasks(engine.plugins.load_env))
     volumes = create_volumes(engine, clock)
     executor = EngineExecutor(engine.containers, engine.overlay.state)
+    health.add_problem_source("the networks' start", overlays.list_startup_problems)
     health.add_problem_source("the pulls", executor.pull_watch.list_problems)
     disks = DiskWatch(
         settings.current.data_root,

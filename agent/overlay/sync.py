@@ -26,6 +26,7 @@ from agent.ports.overlay import OverlayDataPlane, SavedOverlays
 from api.errors import SkepError, Unavailable, Unsupported
 from api.node_networks import is_node_local
 from api.types.cluster_networks import ClusterNetwork
+from api.types.node_health import NodeProblem
 from api.types.overlay import (
     AttachmentAddresses,
     NetworkUpdate,
@@ -97,6 +98,7 @@ class OverlaySync:
         self._changed = Notifier()
         self._session: tuple[DispatcherClient, str] | None = None
         self._is_stream_opening = False
+        self._is_rebuilding = False  # the networks' kernel state was lost, as in a reboot
         self._attaches_in_flight = 0
         self._awaiting_instance: set[tuple[str, str]] = set()
         self._no_attach_pending = asyncio.Event()
@@ -111,6 +113,12 @@ class OverlaySync:
     def is_connected(self) -> bool:
         """Whether managers send network updates, and accept requests."""
         return self._session is not None
+
+    def list_startup_problems(self) -> list[NodeProblem]:
+        """Return a warning from a reboot until the managers' first update is applied."""
+        message = "it has started again, and has yet to open its published ports and its gateway"
+        problem = NodeProblem(reason="network-starting", message=message, is_error=False)
+        return [problem] if self._is_rebuilding else []
 
     async def wait_until_connected(self) -> None:
         """Wait until `is_connected`."""
@@ -267,6 +275,7 @@ class OverlaySync:
         if self._saved is None:
             return
         if not self._data_plane.is_adopted():
+            self._is_rebuilding = bool(self._data_plane.network_ids())
             await self._saved.remove()
         elif (update := await self._saved.load(self._node_id())) is not None:
             known_ids = self._data_plane.network_ids()
@@ -317,6 +326,7 @@ class OverlaySync:
             succeeded = await self._set_keys(update.keys) and succeeded
         await self._data_plane.apply_routes(update)
         self._gateway.record_update()
+        self._is_rebuilding = False
         return succeeded
 
     async def _set_keys(self, keys: Sequence[OverlayKey]) -> bool:

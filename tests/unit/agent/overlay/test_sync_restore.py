@@ -107,6 +107,21 @@ async def test_state_is_discarded_after_a_reboot(tmp_path):
     assert (harness.plane.applied, list(tmp_path.iterdir())) == ([], [])
 
 
+@pytest.mark.parametrize("has_rebooted", [False, True])
+async def test_rebooted_node_warns_until_its_ports_are_open(tmp_path, has_rebooted):
+    await run_first_daemon(tmp_path)
+    harness = start_daemon(tmp_path)
+    harness.plane.has_sandboxes = not has_rebooted
+
+    await harness.overlays.restore()
+    reasons = [problem.reason for problem in harness.overlays.list_startup_problems()]
+    async with harness.session():
+        harness.send_update(1, full_update("a"), is_complete=True)
+        await until(lambda: not harness.overlays.list_startup_problems())
+
+    assert reasons == (["network-starting"] if has_rebooted else [])
+
+
 async def test_state_of_another_node_is_ignored(tmp_path):
     await run_first_daemon(tmp_path)
 
