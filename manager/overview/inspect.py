@@ -54,6 +54,7 @@ async def inspect_cluster(
     providers = [] if policy is None else policy.Providers
     observed = Observations(
         has_leader=status.HasQuorum and not is_stale,
+        leader_id=next((m.NodeID for m in status.Members if m.IsLeader), ""),
         cut_off_message=cut_off,
         voters=[
             Voter(m.Hostname or m.NodeID, m.IsReachable, m.Address)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import shlex
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final
 
 from msgspec.structs import replace
 
 from api.types.node_health import HealthReport, NodeProblem
+from api.types.nodes import NodeState
 from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
 from manager.core.store.query import View
@@ -16,17 +18,23 @@ from manager.overview.core.finding import FindingSubject, join_names
 from process.printable import sanitize_line
 
 _MAX_SEPARATE_NODES: Final = 3
+_LEADERS_CLOCK: Final = NodeProblem(
+    reason="clock-offset",
+    message="it is the leader, and its clock differs from those of most nodes, so certificates and "
+    "tokens may be refused: synchronize the clocks, as with `timedatectl set-ntp true`",
+    is_error=False,
+)
 
 
 def check_node_problems(
-    view: View, reports: Mapping[str, HealthReport], *, shows_text: bool
+    view: View, reports: Mapping[str, HealthReport], leader_id: str, *, shows_text: bool
 ) -> Iterator[Finding]:
     """Report each node's problems. A problem that many nodes share is one finding.
 
     shows_text: the user may read the nodes' messages, which can name any scope's objects.
     """
     names_by_problem: dict[NodeProblem, list[str]] = {}
-    for node_id, report in reports.items():
+    for node_id, report in _blame_leaders_clock(view, reports, leader_id).items():
         if (node := view.nodes.get(node_id)) is not None:
             for problem in report.problems if shows_text else _hide_text(report):
                 names_by_problem.setdefault(problem, []).append(node.display_name)
@@ -40,6 +48,30 @@ def check_node_problems(
         for name in names:
             subject = FindingSubject("node", name)
             yield subject.report(level, problem.reason, problem.message, suggest_doctor(name))
+
+
+def _blame_leaders_clock(
+    view: View, reports: Mapping[str, HealthReport], leader_id: str
+) -> Mapping[str, HealthReport]:
+    """Nodes compare their clocks with the leader's. If most find the same offset, it is wrong."""
+    offsets = Counter(
+        problem
+        for report in reports.values()
+        for problem in report.problems
+        if problem.reason == _LEADERS_CLOCK.reason
+    )
+    if not offsets or not leader_id:
+        return reports
+    ((offset, count),) = offsets.most_common(1)
+    ready_count = sum(node.status.State == NodeState.READY for node in view.nodes.scan())
+    if count < 2 or 2 * count <= ready_count:
+        return reports
+    blamed = {
+        node_id: replace(report, problems=tuple(p for p in report.problems if p != offset))
+        for node_id, report in reports.items()
+    }
+    own = blamed.get(leader_id, HealthReport())
+    return blamed | {leader_id: replace(own, problems=(*own.problems, _LEADERS_CLOCK))}
 
 
 def _hide_text(report: HealthReport) -> list[NodeProblem]:

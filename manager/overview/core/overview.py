@@ -61,6 +61,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     """
 
     has_leader: bool
+    leader_id: str = ""
     cut_off_message: str = ""
     voters: Sequence[Voter]
     overload_lags_s: Mapping[str, float] = {}
@@ -128,7 +129,8 @@ def _iter_checks(view: View, observed: Observations, now_ns: int) -> Iterator[tu
     yield "providers", partial(check_providers, observed.provider_failures)
     yield "scopes", partial(_check_scopes, view)
     yield "nodes", partial(check_nodes, view)
-    yield "nodes' problems", partial(check_node_problems, view, reports, shows_text=shows_text)
+    problems = partial(check_node_problems, view, reports, observed.leader_id)
+    yield "nodes' problems", partial(problems, shows_text=shows_text)
     yield "the paths between nodes", partial(check_paths, view, reports)
     yield "networks", partial(check_addresses, view)
     yield "subnets", partial(check_subnets, view)

@@ -24,7 +24,7 @@ def report_broken(pairs, fault=PathFault.BLOCKED, **fields):
     return {node_id: HealthReport(broken_paths=tuple(paths[node_id])) for node_id in paths}
 
 
-async def list_problems(reports, workers, *, down=(), serving=(), sees_whole_cluster=True):
+async def list_problems(reports, workers, *, down=(), serving=(), sees_whole_cluster=True, **facts):
     def create(tx):
         tx.nodes.remove("m1")
         for node in map(worker_node, range(1, workers + 1)):
@@ -43,6 +43,7 @@ async def list_problems(reports, workers, *, down=(), serving=(), sees_whole_clu
             gateway_reports={},
             health_reports=reports,
             sees_whole_cluster=sees_whole_cluster,
+            **facts,
         )
         return build_overview(cluster.store.view(), observed, NOW_NS).Problems
 
@@ -112,6 +113,18 @@ async def test_problem_of_many_nodes_is_one_finding(count, kinds):
     reports = {f"w{n + 1}": HealthReport(problems=(HANGING,)) for n in range(count)}
 
     assert [finding.Kind for finding in await list_problems(reports, count)] == kinds
+
+
+@pytest.mark.parametrize(
+    ("numbers", "names"), [([2], ["host-w2"]), ([2, 3, 4], ["host-w1"])], ids=["one", "most"]
+)
+async def test_clock_offset_of_most_nodes_is_the_leaders(numbers, names):
+    offset = NodeProblem(reason="clock-offset", message="it is behind", is_error=False)
+    reports = {f"w{number}": HealthReport(problems=(offset,)) for number in numbers}
+
+    findings = await list_problems(reports, 4, leader_id="w1")
+
+    assert [finding.Name for finding in findings] == names
 
 
 async def test_user_of_a_scope_sees_the_reason_without_the_nodes_text():
