@@ -20,6 +20,9 @@ from engine.standby import messages
 _PONG_TIMEOUT_S = 0.5
 _PING_INTERVAL_S = 0.2
 _GATEWAY_PING_INTERVAL_S = 1.0
+# A daemon on a loaded machine answers late. Without a query, the server would only add to the load.
+_GATEWAY_DELAY_S = 1.5
+_MAX_RESTART_DELAY_S = 16.0
 _CHECK_INTERVAL_S = 1.0
 _SEND_TIMEOUT_S = 10.0
 _ERROR_BYTES = 500
@@ -33,10 +36,14 @@ class _Server:
         self.command: list[str] = []
         self.error = ""
         self._pipe = self._stderr = -1
+        self._restart_delay_s = self._restart_s = 0.0
 
     @property
     def is_running(self) -> bool:
         return self._pipe >= 0
+
+    def may_start(self, now_s: float) -> bool:
+        return bool(self.command) and not self.is_running and now_s >= self._restart_s
 
     def start(self, snapshot: int, sockets: dict[str, tuple[int, ...]]) -> None:
         stdin, self._pipe = os.pipe()
@@ -53,8 +60,8 @@ class _Server:
         finally:
             os.close(stdin)
 
-    def check(self) -> None:
-        """Keep the end of the process's error output, and notice its exit."""
+    def check(self, now_s: float) -> None:
+        """Keep the end of the process's error output; after its exits, start it ever later."""
         if self.is_running:
             start = max(os.fstat(self._stderr).st_size - _ERROR_BYTES, 0)
             self.error = os.fsdecode(os.pread(self._stderr, _ERROR_BYTES, start)) or self.error
@@ -62,6 +69,13 @@ class _Server:
             poll.register(self._pipe, 0)
             if poll.poll(0):
                 self.stop()
+                self._restart_s = now_s + self._restart_delay_s
+                self._restart_delay_s = min(2 * self._restart_delay_s or 1, _MAX_RESTART_DELAY_S)
+
+    def dismiss(self) -> None:
+        """Stop for a daemon that answers, and forget earlier exits."""
+        self.stop()
+        self._restart_delay_s = self._restart_s = 0.0
 
     def stop(self) -> None:
         if self.is_running:
@@ -115,9 +129,10 @@ class _Holder:
             is_unused = self._daemon is None and not self._inodes
             if is_unused or messages.read_inode(self._path) != self._inode:
                 return False
-            self._server.check()
-        may_start = bool(self._snapshot and self._server.command) and not self._server.is_running
-        if may_start and (self._has_gateway() or self._queries.poll(0)):
+            self._server.check(now_s)
+        may_start = bool(self._snapshot) and self._server.may_start(now_s)
+        is_gateway_due = self._has_gateway() and now_s >= self._away_from_s + _GATEWAY_DELAY_S
+        if may_start and (is_gateway_due or self._queries.poll(0)):
             self._server.start(self._snapshot[0], self._sockets)
         else:
             self._wait(self._next_check_s, for_query=may_start)
@@ -175,7 +190,7 @@ class _Holder:
                 self._server.command = command
             case [messages.PONG, *_]:
                 self._pong_s, self._away_from_s = time.monotonic(), _NEVER
-                self._server.stop()
+                self._server.dismiss()
         messages.close_descriptors(descriptors)
 
     def _send(self, words: list[str], descriptors: tuple[int, ...] = ()) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from engine.adapters.worker_launcher import find_package_path, worker_command
 from engine.core.networks.dns import DnsEntry, DnsView
-from engine.standby import link, messages
+from engine.standby import holder, link, messages
 from engine.standby.snapshot import ResolverSnapshot, StandbySnapshot, write_snapshot
 from tests.integration.node.dns_client import build_query
 
@@ -74,6 +74,20 @@ def test_next_daemon_gets_the_names_and_the_query_that_a_broken_server_left(daem
     udp, tcp = inheritance.sockets[daemon.namespace]
     with connection, udp, tcp:
         assert (inheritance.snapshot, udp.recv(512)) == (daemon.snapshot, build_query("db"))
+
+
+def test_server_that_keeps_exiting_starts_ever_later():
+    server, now_s, start_times_s = holder._Server(), 0, []
+    server.command = [sys.executable + "-missing"]
+
+    for now_s in range(50):
+        server.check(now_s)
+        if server.may_start(now_s):
+            server.start(0, {})
+            start_times_s.append(now_s)
+    server.dismiss()
+
+    assert (start_times_s, server.may_start(now_s)) == ([0, 1, 3, 6, 11, 20, 37], True)
 
 
 def test_only_the_owner_may_connect(daemon):
