@@ -34,6 +34,10 @@ log = structlog.get_logger(__name__)
 
 _CHUNK_SIZE = 100
 _GATEWAY_RETRY_S = 5.0
+_QUARANTINE_REMEDY = (
+    "; or start the daemon of the absent node, or remove that node: "
+    "it still uses the addresses of ended tasks"
+)
 
 
 class AllocateLoop:
@@ -98,7 +102,7 @@ class AllocateLoop:
         if self._resync_view is not None:
             view, self._resync_view = self._resync_view, None
             await self._rebuild(view)
-        if self._should_retry:
+        if self._allocation.release_quarantined() or self._should_retry:
             self._retry_failed()
         if self._pending_nodes:
             nodes, self._pending_nodes = self._pending_nodes, {}
@@ -121,6 +125,7 @@ class AllocateLoop:
         for network in view.networks:
             allocation.record_network(network)
             await time_slice.yield_if_over()
+        await self._recover_quarantine(view, time_slice)
         for service in view.services:
             allocation.record_service(service)
             if not allocation.is_service_allocated(service):
@@ -139,6 +144,15 @@ class AllocateLoop:
             await time_slice.yield_if_over()
         self._gateways = GatewayAllocator(allocation, self._clock)
         self._gateways.resync(view)
+
+    async def _recover_quarantine(self, view: View, time_slice: TimeSlice) -> None:
+        for node in view.nodes:
+            self._allocation.record_absence(node)
+            await time_slice.yield_if_over()
+        if self._allocation.has_outdated_nodes:
+            for task in view.tasks.scan():
+                self._allocation.recover_quarantine(task)
+                await time_slice.yield_if_over()
 
     def _on_task_event(self, event: StoreEvent, task: Task, *, is_deleted: bool) -> None:
         if is_deleted or (task.networks and not has_same_allocations(event.old, task)):
@@ -198,6 +212,10 @@ class AllocateLoop:
 
     def _record_failure(self, service_id: str, error: SkepError) -> None:
         reason = error.reason if isinstance(error, AddressesExhausted) else error.message
+        if isinstance(error, AddressesExhausted) and self._allocation.has_quarantined(
+            error.network_id
+        ):
+            reason += _QUARANTINE_REMEDY
         if self._service_errors.get(service_id) != reason:
             log.warning("service.not_allocated", service_id=service_id, reason=reason)
         self._service_errors[service_id] = reason

@@ -13,11 +13,13 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
+from itertools import chain
 
 from api.types.access import AccessScope
 from api.types.overlay import OverlayUpdate
 from manager.core.allocator.tasks import has_addresses
 from manager.core.dispatcher.node_status import is_awaited, is_paused, is_unreachable
+from manager.core.dispatcher.outdated_nodes import LINGER_S, is_outdated, may_linger, may_route_to
 from manager.core.dispatcher.overlay_assignments import OverlayAssignments
 from manager.core.dispatcher.overlay_networks import OverlayNetworks
 from manager.core.dispatcher.overlays import (
@@ -66,6 +68,8 @@ from process.time_slice import TimeSlice
 # Allowance for a committed change to reach this loop.
 _QUEUE_DELAY_S = 0.01
 _POLL_S = 0.05
+# With more absent nodes, as after an election, one of them is assumed to use each task.
+_MAX_NODES_TO_CHECK = 16
 # Each woken stream costs a message and a confirmation. A round of 10,000 nodes takes 3 s.
 _WAKES_PER_INTERVAL = 32
 _WAKE_INTERVAL_S = 0.01
@@ -94,6 +98,7 @@ class OverlayLoop:
         self._nodes_without_stream: set[str] = set()
         self._awaited_nodes: set[str] = set()
         self._serving_down_nodes: set[str] = set()
+        self._linger_until_s: dict[str, float] = {}  # by outdated node
         self._draining_counts: Counter[str] = Counter()
         self.drains = DrainTracker(store, clock, self._draining_counts.__getitem__)
 
@@ -111,6 +116,7 @@ class OverlayLoop:
         self._ingress_id = next(ingress_ids, "")
         for node_ids in (self._nodes_without_stream, self._awaited_nodes, self._serving_down_nodes):
             node_ids.clear()
+        self._linger_until_s.clear()
         for node in view.nodes.scan():
             self._record_node(node.id, node)
         self._open_round().is_resync = True
@@ -166,16 +172,35 @@ class OverlayLoop:
             self._set_draining(outbox, frozenset(draining))
             outbox.confirm(sequence)
 
-    async def wait_settled(self, node_id: str, session_id: str, timeout_s: float) -> bool:
+    async def linger(self, task_id: str, timeout_s: float) -> bool:
+        """Delay a task's stop for an outdated node that uses it; return False if there is no need.
+
+        After True, ask again: another node may be outdated too.
+        """
+        view, now_s = self._store.view(), self._clock.now_s()
+        task = view.tasks.get(task_id)
+        node_ids = (id_ for id_, until_s in self._linger_until_s.items() if until_s > now_s)
+        node_id = next((id_ for id_ in node_ids if task and self._may_route(id_, task)), None)
+        if task is None or node_id is None or not may_linger(view, task, self._store.now_ns()):
+            return False
+        while self._clock.now_s() < min(self._linger_until_s.get(node_id, 0), now_s + timeout_s):
+            await self._clock.sleep(_POLL_S)
+        return True
+
+    async def wait_settled(
+        self, node_id: str, session_id: str, timeout_s: float, task_id: str = ""
+    ) -> bool:
         """Wait until all nodes have confirmed the current state; return False on timeout.
 
+        task_id: the task that is about to stop. Absent nodes that do not use it are not awaited.
         Errors:  NoSession.
         """
         self._sessions.attach(node_id, session_id)
-        async with race(self.wait_confirmed(), self._clock.sleep(timeout_s)) as (confirmed, _):
+        waiting = self.wait_confirmed(self._store.view().tasks.get(task_id))
+        async with race(waiting, self._clock.sleep(timeout_s)) as (confirmed, _):
             return confirmed.done()
 
-    async def wait_confirmed(self) -> None:
+    async def wait_confirmed(self, task: Task | None = None) -> None:
         """Wait, without a timeout, until all nodes have confirmed the current state."""
         await self._clock.sleep(self._store.watch_delay_s + _QUEUE_DELAY_S)
         if self._is_reading_events:
@@ -185,11 +210,23 @@ class OverlayLoop:
             await self._open_rounds.wait_closed(round_number)
             # A node without a stream keeps routing traffic by its old state. So also wait for nodes
             # that have yet to register with a new leader or to reconnect, if they are in reach.
-            if not self._awaited_nodes and not any(
-                map(self._sessions.has, self._nodes_without_stream)
-            ):
+            if not self._is_any_node_awaited(task):
                 return
             await self._clock.sleep(_POLL_S)
+
+    def _is_any_node_awaited(self, task: Task | None) -> bool:
+        node_ids = chain(
+            self._awaited_nodes, filter(self._sessions.has, self._nodes_without_stream)
+        )
+        return any(
+            task is None or count >= _MAX_NODES_TO_CHECK or self._may_route(node_id, task)
+            for count, node_id in enumerate(node_ids)
+        )
+
+    def _may_route(self, node_id: str, task: Task) -> bool:
+        view = self._store.view()
+        node = view.nodes.get(node_id)
+        return node is not None and may_route_to(view, node, task)
 
     def changes(
         self, node_id: str, session_id: str, *, supports_target_deltas: bool = True
@@ -235,14 +272,22 @@ class OverlayLoop:
         self._serving_down_nodes.discard(node_id)
         if is_down_but_serving(node):
             self._serving_down_nodes.add(node_id)
+        linger_until_s = self._linger_until_s.pop(node_id, None)
         if node is None or is_unreachable(node):
             return
         has_stream = node_id in self._outboxes
         if not has_stream:
             self._nodes_without_stream.add(node_id)
         # A node that is paused for its full disk still confirms its updates.
-        if is_awaited(node) and not (has_stream and is_paused(node)):
+        if has_stream and is_paused(node):
+            return
+        if is_awaited(node):
             self._awaited_nodes.add(node_id)
+        if is_outdated(node):
+            absent_s = max(self._store.now_ns() - node.meta.updated_ns, 0) / 1e9
+            self._linger_until_s[node_id] = (
+                linger_until_s or self._clock.now_s() + LINGER_S - absent_s
+            )
 
     def _enqueue(self, dirty: Mapping[str, DirtySet], node_id: str = "") -> None:
         if dirty:

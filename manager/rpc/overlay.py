@@ -78,7 +78,12 @@ class OverlayRpcService:
         """
         loop, started_s = self._require_loop(), self._clock.now_s()
         timeout_s = min(request.limit_ms / 1000, _MAX_WAIT_S)
-        is_settled = await loop.wait_settled(caller().node_id, request.session_id, timeout_s)
+        loop.check_session(caller().node_id, request.session_id)
+        if await loop.linger(request.task_id, timeout_s):
+            return wire.SettledResponse(settled=False, draining=True)
+        is_settled = await loop.wait_settled(
+            caller().node_id, request.session_id, timeout_s, request.task_id
+        )
         is_draining = await loop.drains.is_draining(
             request.task_id, started_s + timeout_s, is_settled=is_settled
         )

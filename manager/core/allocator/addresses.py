@@ -27,6 +27,7 @@ class AddressesExhausted(FailedPrecondition):
             f"no available IPv{version} addresses on the network {network.spec.Name}: "
             + describe_remedy(network)
         )
+        self.network_id = network.id
 
 
 class NetworkGone(FailedPrecondition):
@@ -105,6 +106,10 @@ class AddressAllocator:
             removed = set(addresses).difference(attachments.get(network_id, ()))
             for pool, number in self._find_pools(network_id, removed):
                 pool.release(number, owner)
+
+    def has_owner(self, owner: str) -> bool:
+        """Return whether an owner has any address."""
+        return owner in self._owned
 
     def release(self, owner: str) -> None:
         """Release all addresses of an owner."""

@@ -6,7 +6,9 @@ immediately; if it is never committed, it is released by the next rebuild.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -27,10 +29,14 @@ from manager.core.allocator.vips import (
     list_service_networks,
     vips_by_network,
 )
+from manager.core.dispatcher.outdated_nodes import is_outdated
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
+
+# A node's last change, such as being marked as down, may be this much later than its last update.
+_DETECTION_NS: Final = 60 * 10**9
 
 
 def holds_addresses(task: Task) -> bool:
@@ -55,13 +61,26 @@ class IngressMissing(FailedPrecondition):
 
 
 class Allocation:
-    """The allocated ports and addresses. Record each network before the objects on it."""
+    """The allocated ports and addresses. Record each network before the objects on it.
+
+    An ended task's addresses stay *quarantined* while an outdated node may send connections to
+    them, which must not reach a task of another service.
+    """
 
     def __init__(self) -> None:
         self.ports = PortAllocator()
         self.addresses = AddressAllocator()
         self.ingress_id = ""
         self._node_local_ids: set[str] = set()
+        self._outdated_since_ns: dict[str, int] = {}  # by node
+        self._outdated_times_ns: list[int] | None = None  # the same, sorted on demand
+        self._quarantined: dict[str, Task] = {}
+        self._has_node_returned = False
+
+    @property
+    def has_outdated_nodes(self) -> bool:
+        """Whether any node serves without receiving updates."""
+        return bool(self._outdated_since_ns)
 
     def record_network(self, network: Network, *, is_deleted: bool = False) -> None:
         """Record a new or removed network."""
@@ -86,9 +105,57 @@ class Allocation:
 
     def record_task(self, task: Task, *, is_deleted: bool = False) -> None:
         """Record a task's addresses; an ended task releases them."""
-        if is_deleted or not holds_addresses(task):
+        has_ended = is_deleted or not holds_addresses(task)
+        if has_ended and not self._is_known_to_outdated_node(task):
+            self._quarantined.pop(task.id, None)
             self.addresses.release(task.id)
-        elif task.networks:
+        elif has_ended and self.addresses.has_owner(task.id):
+            self._quarantined[task.id] = task
+        elif not has_ended:
+            self._reserve_task(task)
+
+    def recover_quarantine(self, task: Task) -> None:
+        """Quarantine an ended task's addresses again. Call it before recording their new owners."""
+        if not holds_addresses(task) and self._is_known_to_outdated_node(task):
+            self._reserve_task(task)
+            self._quarantined[task.id] = task
+
+    def release_quarantined(self) -> bool:
+        """Release the addresses that no outdated node knows now; return whether there were any."""
+        if not self._has_node_returned:
+            return False
+        self._has_node_returned, count = False, len(self._quarantined)
+        for task in [*self._quarantined.values()]:
+            self.record_task(task, is_deleted=True)
+        return len(self._quarantined) < count
+
+    def has_quarantined(self, network_id: str) -> bool:
+        """Return whether some of a network's addresses wait for an outdated node."""
+        tasks = self._quarantined.values()
+        return any(own.network_id == network_id for task in tasks for own in task.networks)
+
+    def record_absence(self, node: Node, *, is_deleted: bool = False) -> None:
+        """Record whether a node is outdated."""
+        if is_outdated(node) and not is_deleted:
+            self._outdated_since_ns.setdefault(node.id, node.meta.updated_ns)
+            self._outdated_times_ns = None
+        elif self._outdated_since_ns.pop(node.id, None) is not None:
+            self._outdated_times_ns, self._has_node_returned = None, True
+
+    def _is_known_to_outdated_node(self, task: Task) -> bool:
+        """Return whether a node has become outdated during the task's life."""
+        attachment = task.spec.NetworkAttachmentSpec
+        if not self._outdated_since_ns or (attachment is not None and attachment.Addresses):
+            return False  # a static address passes to whichever container the user gives it
+        if self._outdated_times_ns is None:
+            self._outdated_times_ns = sorted(self._outdated_since_ns.values())
+        index = bisect_left(self._outdated_times_ns, task.meta.created_ns)
+        return index < len(self._outdated_times_ns) and (
+            not task.ended_ns or self._outdated_times_ns[index] <= task.ended_ns + _DETECTION_NS
+        )
+
+    def _reserve_task(self, task: Task) -> None:
+        if task.networks:
             attachments = {
                 network.network_id: network.addresses
                 for network in task.networks
@@ -98,6 +165,7 @@ class Allocation:
 
     def record_node(self, node: Node, *, is_deleted: bool = False) -> None:
         """Record a node's addresses; a removed node releases them."""
+        self.record_absence(node, is_deleted=is_deleted)
         for owner, networks in (
             (node.id, node.networks),
             (gateway_id(node.id), node.gateway_networks),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+import pytest
 from msgspec.structs import replace
 
 from api.types.cluster_networks import (
@@ -20,8 +21,10 @@ from manager.cluster.attachments import AttachmentRequest, attach, prune_attachm
 from manager.cluster.networks.create import add_network, new_ingress_network
 from manager.cluster.networks.remove import remove_network
 from manager.cluster.services.remove import remove_service
+from manager.core.dispatcher.node_status import mark_disconnected
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
+from manager.core.objects.task import Task
 from manager.overview.core.networks import check_addresses
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.fakes.small_cluster import worker_node
@@ -74,6 +77,44 @@ async def test_removed_network_releases_subnet_port_and_name() -> None:
             await remove_network(cluster.cluster.env, network_id)
 
         assert [] == [*cluster.store.view().tasks]
+
+
+@pytest.mark.parametrize("has_new_leader", [False, True])
+async def test_address_that_an_absent_node_uses_is_reused_only_after_its_return(
+    has_new_leader: bool,
+) -> None:
+    async with cluster_with_ingress() as cluster:
+        service_id = await run_service(cluster, await add_small_network(cluster, 1), 3)
+        await cluster.cluster.change_node("w2", mark_disconnected)
+        cluster.advance(1)
+
+        async def fail(task: Task) -> Task:
+            """Fail a task; return its replacement, once that has an address or an error."""
+            await cluster.agents["w1"].report(task.id, TaskState.FAILED)
+            await cluster.settle(lambda: find_last(task).id != task.id)
+            await cluster.settle(
+                lambda: bool(find_last(task).networks or find_last(task).status.Err)
+            )
+            return find_last(task)
+
+        def find_last(task: Task) -> Task:
+            tasks = [other for other in cluster.tasks(service_id) if other.slot == task.slot]
+            return max(tasks, key=lambda other: other.meta.created_ns)
+
+        first, second, *_ = [task for task in cluster.running(service_id) if task.node_id == "w1"]
+        task = await fail(first)
+        if has_new_leader:
+            await cluster.depose()
+            cluster.lead()
+        await cluster.settle(lambda: find_last(first).status.State is TaskState.RUNNING)
+        # The absent node has never known this task, so its address is free at once.
+        assert (await fail(task)).networks[-1].addresses == task.networks[-1].addresses
+        assert "start the daemon of the absent node" in (await fail(second)).status.Err
+
+        await cluster.agents["w2"].disconnect()
+        await cluster.agents["w2"].connect()
+
+        await cluster.settle(lambda: len(cluster.running(service_id)) == 3)
 
 
 async def test_all_addresses_are_available_after_churn() -> None:

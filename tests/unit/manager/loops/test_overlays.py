@@ -42,6 +42,7 @@ from manager.core.dispatcher.node_status import (
     mark_unknown,
     mark_unreachable,
 )
+from manager.core.dispatcher.outdated_nodes import LINGER_S
 from manager.core.dispatcher.reachability import is_within_reach
 from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.core.objects.network import Network
@@ -415,6 +416,74 @@ async def test_wait_settled_waits_neither_for_a_full_disk_nor_for_a_dead_machine
         await cluster.settle(waiting.done)
 
         assert waiting.result()
+
+
+async def scale_down_beside_absent_node(
+    harness: OverlayHarness, count: int, new_count: int
+) -> Task:
+    """Disconnect w2, then scale a service down; return a task that w1 has yet to stop."""
+    cluster = harness.cluster
+    on_w1 = Placement(Constraints=["node.id==w1"])
+    service_id = await cluster.create(spec(replicas(count), Networks=[NET], Placement=on_w1))
+    await cluster.settle(lambda: len(cluster.running(service_id)) == count)
+    cluster.agents["w1"].holds_stops = True
+    await harness.disconnect("w2")
+    await cluster.cluster.change_node("w2", mark_disconnected)
+    await cluster.change(service_id, spec(replicas(new_count), Networks=[NET], Placement=on_w1))
+    await cluster.settle(lambda: len(cluster.running(service_id)) == new_count)
+    return next(task for task in cluster.tasks(service_id) if task.desired_state > S.RUNNING)
+
+
+async def run_client_on_w2(harness: OverlayHarness) -> None:
+    on_w2 = Placement(Constraints=["node.id==w2"])
+    client = replace(spec(replicas(1), Networks=[NET], Placement=on_w2), Name="client")
+    service_id = await harness.cluster.create(client)
+    await harness.cluster.settle(lambda: bool(harness.cluster.running(service_id)))
+
+
+@pytest.mark.parametrize("ending", ["return", "unreachable", "time"])
+async def test_task_lingers_for_an_absent_node_on_its_network(ending: str) -> None:
+    async with overlay_harness() as harness:
+        cluster = harness.cluster
+        await run_client_on_w2(harness)
+        task = await scale_down_beside_absent_node(harness, 2, 1)
+        assert await harness.loop.linger(task.id, 0)
+
+        if ending == "return":
+            await cluster.agents["w2"].disconnect()
+            await cluster.agents["w2"].connect()
+        elif ending == "unreachable":
+            await cluster.cluster.change_node("w2", mark_unreachable)
+        else:
+            cluster.advance(LINGER_S)
+        started_s = cluster.clock.now_s()
+        await cluster.settle(asyncio.ensure_future(harness.loop.linger(task.id, 1000)).done)
+
+        assert cluster.clock.now_s() - started_s < 5
+        assert not await harness.loop.linger(task.id, 0)
+
+
+async def test_last_task_of_a_service_does_not_linger() -> None:
+    async with overlay_harness() as harness:
+        await run_client_on_w2(harness)
+        task = await scale_down_beside_absent_node(harness, 1, 0)
+
+        assert not await harness.loop.linger(task.id, 0)
+
+
+async def test_stop_does_not_wait_for_an_absent_node_on_other_networks() -> None:
+    async with overlay_harness() as harness:
+        cluster, session_id = harness.cluster, harness.cluster.agents["w1"].session_id
+        task = await scale_down_beside_absent_node(harness, 2, 1)
+        waiting = asyncio.ensure_future(harness.loop.wait_settled("w1", session_id, 1000, task.id))
+
+        def confirm() -> bool:
+            harness.loop.confirm("w1", session_id, harness.views["w1"].sequence)
+            return waiting.done()
+
+        await cluster.settle(confirm)
+
+        assert (waiting.result(), await harness.loop.linger(task.id, 0)) == (True, False)
 
 
 def service_name(harness: OverlayHarness, service_id: str) -> str:

@@ -1,0 +1,60 @@
+"""Decide what the cluster owes to an *outdated* node: one that serves, but receives no updates.
+
+Without its daemon or its session, a node keeps sending connections to the tasks that it last knew.
+So these tasks stop late (manager/loops/overlays.py), and keep their addresses after they end
+(manager/core/allocator/allocation.py).
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from api.types.nodes import NodeState
+from api.types.tasks import TaskState
+from manager.core.objects.node import Node
+from manager.core.objects.task import Task
+from manager.core.orchestrator.immediate import is_immediate
+from manager.core.orchestrator.view import is_refused_by_scheduler, may_get_traffic
+from manager.core.store.query import View
+
+LINGER_S: Final = 60.0
+"""For so long after a node has become outdated, replaced tasks keep running for it."""
+
+
+def is_outdated(node: Node | None) -> bool:
+    """Return whether a node has lost its session, but may still serve."""
+    return (
+        node is not None
+        and node.status.State != NodeState.READY
+        and bool(node.data_path_address)
+        and may_get_traffic(node)
+    )
+
+
+def may_route_to(view: View, node: Node, task: Task) -> bool:
+    """Return whether an outdated node may send connections to a task."""
+    if task.meta.created_ns > node.meta.updated_ns:
+        return False  # the node was absent already
+    network_ids = {network.network_id for network in task.networks if network.addresses}
+    own_tasks = view.tasks.by(node=node.id)
+    attachments = [*node.networks, *node.gateway_networks]
+    attachments += [n for t in own_tasks if t.status.State <= TaskState.RUNNING for n in t.networks]
+    return any(attachment.network_id in network_ids for attachment in attachments)
+
+
+def may_linger(view: View, task: Task, now_ns: int) -> bool:
+    """Return whether a task that should stop can keep running: no task or deadline waits for it."""
+    service, node = view.services.get(task.service_id), view.nodes.get(task.node_id)
+    if service is None or service.is_removed or is_immediate(service) or node is None:
+        return False
+    if task.one_off or service.job is not None or task.desired_state <= TaskState.RUNNING:
+        return False
+    drain = node.drain
+    if drain is not None and not drain.ended_ns and 0 < drain.deadline_ns <= now_ns:
+        return False
+    tasks = view.tasks.by(service=service.id)
+    wanted = [other for other in tasks if other.desired_state <= TaskState.RUNNING]
+    return bool(wanted) and not any(
+        other.desired_state < TaskState.RUNNING or is_refused_by_scheduler(other)
+        for other in wanted
+    )
