@@ -122,6 +122,7 @@ def new_node(
         lambda: nodes[0].data_path_address,
         OverlayJournal(engine.containers.settings.current.exec_root),
     )
+    health.add_problem_source("the overlay networks", overlays.list_problems)
     engine.overlay.state.attachments = ManagerAttachments(overlays)
     settings = engine.containers.settings
     get_plugin_tasks = cache(lambda: plugin_controller.PluginTasks(engine.plugins.load_env))

@@ -10,7 +10,7 @@ import structlog
 from engine.adapters.network.dns_server import DnsServers
 from engine.adapters.network.host_ports import BoundPorts
 from engine.adapters.network.host_ruleset import HostRuleset
-from engine.adapters.network.links import KernelLinks
+from engine.adapters.network.links import OVERLAY_DIRECTORY, KernelLinks
 from engine.adapters.network.nftables import Nftables
 from engine.adapters.network.no_firewall import NoFirewall
 from engine.adapters.overlay.esp import KernelEsp
@@ -106,7 +106,7 @@ def create_overlay_env(
 ) -> OverlayEnv:
     """Return the environment of overlay networks, and register all network drivers."""
     current = settings.current
-    overlays = KernelOverlayNamespaces(current.exec_root / "overlay")
+    overlays = KernelOverlayNamespaces(current.exec_root / OVERLAY_DIRECTORY)
     resources.callback(overlays.close_socket)
     nft = SandboxNft({HOST_NETNS: ruleset})
     resources.callback(nft.close_all)

@@ -90,6 +90,9 @@ class OverlaySync:
         self._node_id = node_id
         self._address = address
         self._pending_removal: set[str] = set()
+        # The reasons for what could not be applied, since the last full update and before it.
+        self._failures: dict[str, str] = {}
+        self._earlier_failures: dict[str, str] = {}
         self._announced_ids: set[str] = set()
         self._pin_counts: Counter[str] = Counter()
         self._release_needed = asyncio.Event()
@@ -123,6 +126,18 @@ class OverlaySync:
     async def wait_until_connected(self) -> None:
         """Wait until `is_connected`."""
         await self._changed.wait_for(lambda: self.is_connected)
+
+    def list_problems(self) -> list[NodeProblem]:
+        """Return the updates that have failed, and then again when they were repeated."""
+        return [
+            NodeProblem(
+                reason="network-state-lost",
+                message=f"Skep cannot set up {subject}: {reason}. It keeps trying; until then, "
+                "drain the node",
+            )
+            for subject, reason in self._failures.items()
+            if subject in self._earlier_failures
+        ]
 
     def has_route(self, service_id: str) -> bool:
         """Return whether a service has an HTTP route on any network of this node."""
@@ -166,7 +181,7 @@ class OverlaySync:
             log.info("overlay.not_settled", reason=error.message)
             return None
         if not response.is_settled:
-            log.info("overlay.not_settled", after_s=_SETTLE_TIMEOUT_S)
+            log.info("overlay.not_settled", task_id=task_id, reason="a node may still use the task")
         return response
 
     async def attach(
@@ -307,7 +322,7 @@ class OverlaySync:
 
         The failure of one network does not affect the others.
         """
-        succeeded = True
+        failures: dict[str, str] = {}
         await self._data_plane.prepare_routes(update, self._node_id())
         if update.is_complete:
             self._announced_ids = {change.network_id for change in update.networks}
@@ -319,23 +334,27 @@ class OverlaySync:
                 log.warning(
                     "overlay.not_applied", network=network_update.network_id, error=error.message
                 )
-                succeeded = False
+                failures[f"the network {network_update.network_id}"] = error.message
         # Set the keys after the peers, so that existing XFRM state stays in use after a daemon
         # restart.
-        if update.keys is not None:
-            succeeded = await self._set_keys(update.keys) and succeeded
+        if update.keys is not None and (reason := await self._set_keys(update.keys)):
+            failures["the keys of encrypted networks"] = reason
+        if update.is_complete:
+            self._earlier_failures, self._failures = self._failures, {}
+        self._failures |= failures
         await self._data_plane.apply_routes(update)
         self._gateway.record_update()
         self._is_rebuilding = False
-        return succeeded
+        return not failures
 
-    async def _set_keys(self, keys: Sequence[OverlayKey]) -> bool:
+    async def _set_keys(self, keys: Sequence[OverlayKey]) -> str:
+        """Return the reason of a failure, or ""."""
         try:
             await self._data_plane.set_keys(keys)
         except SkepError as error:
             log.warning("overlay.keys_not_applied", error=error.message)
-            return False
-        return True
+            return error.message
+        return ""
 
     async def _apply_network(self, update: NetworkUpdate) -> None:
         if update.is_gone:

@@ -58,6 +58,7 @@ async def restore(env: ContainersEnv) -> None:
     await _undo_interrupted_creations(env)
     _acquire_volumes(env)
     adopted = _adopt_monitors(env)
+    await _recover_namespaces(env, adopted)
     await restore_networks(env.networks, list(adopted))
     for container_id in adopted:
         await remove_unrecorded_endpoints(env, container_id)
@@ -174,6 +175,13 @@ def _adopt_monitors(env: ContainersEnv) -> dict[str, MonitoredProcess]:
             if monitored is not None:
                 adopted[record.id] = monitored
     return adopted
+
+
+async def _recover_namespaces(env: ContainersEnv, adopted: dict[str, MonitoredProcess]) -> None:
+    monitor_pids = [process.monitor_pid for process in adopted.values()]
+    pids = {container_id: process.pid for container_id, process in adopted.items()}
+    if keys := await env.networks.links.recover_namespaces(monitor_pids, pids):
+        log.warning("network.namespaces_recovered", count=len(keys))
 
 
 async def _remove_leftovers(env: ContainersEnv, adopted: dict[str, MonitoredProcess]) -> None:

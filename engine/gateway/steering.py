@@ -188,6 +188,13 @@ class GatewayDnat:
         for container_id, error in errors.items():
             self._clients.discard(container_id)
             log.warning("gateway.not_steered", container_id=container_id, error=error.message)
+            if (record := self._env.store.sandbox(container_id)) is not None:
+                self._env.networks.pending_repairs.add(
+                    record,
+                    "the routes to the gateway",
+                    error.message,
+                    lambda current: self._rebuild_clients([current]),
+                )
 
     def _build_client_transaction(self, record: SandboxRecord) -> NftTransaction:
         if elements := self._client_elements(record):

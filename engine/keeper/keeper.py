@@ -30,6 +30,7 @@ class Part(StrEnum):
     PARENTS = "the parents of macvlan and ipvlan networks"
     FORWARDING = "IP forwarding"
     IPSEC = "the IPsec states and policies"
+    SANDBOXES = "the containers' networks"
 
 
 # Accept rules are also added to chains that never had them, which restores nothing.
@@ -55,6 +56,7 @@ class Keeper:
         self._histories = {
             part: RepairHistory(is_error=part is not Part.ACCEPT_RULES) for part in Part
         }
+        self._histories[Part.SANDBOXES].remedy = "if that does not help, restart the container"
         self._unwatched: list[NodeProblem] = []
         self._tasks: list[asyncio.Task[Never]] = []
 

@@ -33,6 +33,7 @@ class HostKeeper(Keeper):
         """Subscribe to the kernel's notifications. A failure becomes a problem of the node."""
         settings = self._env.settings.current
         self._host_watch.watch_links(self._env.links.netlink_port)
+        self._env.networks.pending_repairs.on_added = partial(self.notify, Part.SANDBOXES)
         self._env.state.encryption.on_use = self._host_watch.watch_ipsec
         listener = RulesetListener(
             partial(self.notify, Part.TABLES), partial(self.notify, Part.ACCEPT_RULES)
@@ -56,6 +57,7 @@ class HostKeeper(Keeper):
                 Part.PARENTS: partial(restore_parents, env.networks, set()),
                 Part.FORWARDING: partial(restore_forwarding, env.networks),
                 Part.IPSEC: partial(restore_encryption, env),
+                Part.SANDBOXES: partial(env.networks.pending_repairs.retry, env.store),
             }
         )
 

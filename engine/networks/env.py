@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from engine.events.bus import EventBus
 from engine.networks.drivers import Drivers
+from engine.networks.pending_repairs import PendingRepairs
 from engine.networks.store import NetworkStore
 from engine.ports.name_server import NameServers
 from engine.ports.network import Firewall, Links, PortReservations
@@ -27,3 +28,4 @@ class NetworksEnv:
     events: EventBus
     name_servers: NameServers
     drivers: Drivers = field(default_factory=Drivers)
+    pending_repairs: PendingRepairs = field(default_factory=PendingRepairs)

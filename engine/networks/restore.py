@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection
+from functools import partial
 
 import msgspec
 import structlog
@@ -91,21 +92,21 @@ async def _restore_sandbox(env: NetworksEnv, record: SandboxRecord) -> None:
         network = env.store.get(endpoint.network_id)
         try:
             claim_endpoint(env, endpoint)
-            if await env.drivers.for_network(network).repair_link(record, network, endpoint):
-                log.info(
-                    "network.link_mended", container_id=record.container_id, network=network.name
-                )
+            await _repair_link(env, network.id, record)
         except SkepError as error:
             log.warning(
                 "network.endpoint_not_restored",
                 container_id=record.container_id, network=network.name, error=error.message,
             )  # fmt: skip
+            repair = partial(_repair_link, env, network.id)
+            env.pending_repairs.add(record, f"the {network.name} link", error.message, repair)
     try:
         await open_resolver(env, record)
     except SkepError as error:
         log.warning(
             "network.resolver_not_restored", container_id=record.container_id, error=error.message
         )
+        env.pending_repairs.add(record, "the resolver", error.message, partial(open_resolver, env))
     for mapping in record.port_mappings:
         if not mapping.host_port:
             continue
@@ -116,6 +117,22 @@ async def _restore_sandbox(env: NetworksEnv, record: SandboxRecord) -> None:
                 "network.port_not_reserved",
                 container_id=record.container_id, port=mapping.host_port, error=error.message,
             )  # fmt: skip
+            part = f"the port {mapping.host_ip}:{mapping.host_port}/{mapping.protocol}"
+            env.pending_repairs.add(record, part, error.message, partial(_retry_port, env, mapping))
+
+
+async def _repair_link(env: NetworksEnv, network_id: str, record: SandboxRecord) -> None:
+    for endpoint in record.endpoints:
+        if endpoint.network_id != network_id:
+            continue
+        network = env.store.get(network_id)
+        if await env.drivers.for_network(network).repair_link(record, network, endpoint):
+            log.info("network.link_mended", container_id=record.container_id, network=network.name)
+
+
+async def _retry_port(env: NetworksEnv, mapping: PortMapping, record: SandboxRecord) -> None:
+    if mapping in record.port_mappings:
+        await _restore_port_reservation(env, mapping)
 
 
 async def _restore_port_reservation(env: NetworksEnv, mapping: PortMapping) -> None:

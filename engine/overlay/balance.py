@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from functools import partial
 
 import structlog
 
@@ -93,4 +94,7 @@ async def _rebuild(env: OverlayEnv, container_id: str) -> None:
     except SkepError as error:
         log.warning(
             "network.balance_rebuild_failed", container_id=container_id, error=error.message
+        )
+        env.networks.pending_repairs.add(
+            record, "the virtual addresses", error.message, partial(rebuild_balancer, env)
         )

@@ -155,6 +155,8 @@ class OverlayDriver(NetworkDriver):
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
     ) -> bool:
         """Recreate the link if the network's namespace lacks it; return whether it did."""
+        if not await self._env.namespaces.exists(network.id):
+            await open_namespace(self._env, network)  # `restore` has failed to
         if endpoint.link in await self._env.namespaces.list_bridge_ports(network.id):
             return False
         spec = self.link_spec(network, endpoint, {})

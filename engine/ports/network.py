@@ -230,6 +230,15 @@ class Links(Protocol):
     async def has_namespace(self, key: str) -> bool:
         """Return whether a namespace is mounted; after a reboot only its file is left."""
 
+    async def recover_namespaces(
+        self, monitor_pids: Sequence[int], pids: Mapping[str, int]
+    ) -> list[str]:
+        """Mount the namespaces again that still exist, but lack their mounts; return their keys.
+
+        A daemon in a new mount namespace has none of its predecessor's mounts, but the containers'
+        monitors still see them. `pids` are the running containers' processes, by key.
+        """
+
     async def list_bridge_ports(self, bridge: str) -> set[str]:
         """Return the names of the bridge's ports; empty when there is no bridge."""
 

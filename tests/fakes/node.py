@@ -459,6 +459,11 @@ class _Links:
     async def list_bridge_addresses(self, name: str) -> list[str]:
         return []
 
+    async def recover_namespaces(
+        self, monitor_pids: Sequence[int], pids: Mapping[str, int]
+    ) -> list[str]:
+        return []
+
     async def has_namespace(self, key: str) -> bool:
         return key in self._machine.keys("netns")
 

@@ -33,6 +33,9 @@ with lazy_imports():
 
 T = TypeVar("T")
 
+OVERLAY_DIRECTORY = "overlay"
+"""The sibling directory with the namespaces of overlay networks."""
+
 _NOT_FOUND_ERRNOS = {errno.ENODEV, errno.ENOENT}
 _MAX_THREADS = 8
 _GUEST_PORT_KINDS = frozenset({"veth", "tun"})
@@ -215,6 +218,19 @@ class KernelLinks:
     async def has_namespace(self, key: str) -> bool:
         """Return whether a namespace is mounted; after a reboot only its file is left."""
         return await self._run(lambda: is_pinned(self._directory / key))
+
+    async def recover_namespaces(
+        self, monitor_pids: Sequence[int], pids: Mapping[str, int]
+    ) -> list[str]:
+        """Mount the namespaces again that still exist, but lack their mounts; return their keys."""
+
+        def recover() -> list[str]:
+            keys = namespaces.recover_pins(self._directory, monitor_pids, pids)
+            namespaces.recover_pins(self._userns_directory, monitor_pids, {})
+            overlays = self._directory.with_name(OVERLAY_DIRECTORY)
+            return keys + namespaces.recover_pins(overlays, monitor_pids, {})
+
+        return await self._run(recover)
 
     async def list_bridge_ports(self, bridge: str) -> set[str]:
         """Return the names of the bridge's ports; empty when there is no bridge."""

@@ -3,19 +3,38 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netlink_socket import NetlinkSocket
-from engine.adapters.network.netns import enter_network
+from engine.adapters.network.netns import enter_network, is_pinned, repin_namespace
 
 
 def list_pinned(directory: Path) -> Iterator[str]:
     """Yield the names of the namespaces in `directory`, or nothing if it does not exist."""
     if directory.is_dir():
         yield from os.listdir(directory)
+
+
+def recover_pins(directory: Path, witnesses: Sequence[int], pids: Mapping[str, int]) -> list[str]:
+    """Mount the namespaces of `directory` again whose mounts are gone; return their names.
+
+    witnesses:  processes that may still see the mounts, from an earlier daemon's mount namespace.
+    pids:       a process inside each network namespace, by name, as far as there is one.
+    """
+    recovered = []
+    for name in list_pinned(directory):
+        path = directory.resolve() / name
+        if is_pinned(path):
+            continue
+        sources = [Path(f"/proc/{pid}/root{path}") for pid in witnesses]
+        if name in pids:
+            sources.insert(0, Path(f"/proc/{pids[name]}/ns/net"))
+        if repin_namespace(path, sources):
+            recovered.append(name)
+    return recovered
 
 
 @contextmanager

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from engine.adapters.mounts import detach
@@ -41,6 +41,17 @@ def _create_mount_point(path: Path) -> Iterator[None]:
 def _pin(source: str, path: Path) -> None:
     with _annotate_error("mount", path):
         mount(source, path, None, linux.MS_BIND, None)
+
+
+def repin_namespace(path: Path, sources: Iterable[Path]) -> bool:
+    """Mount the first source that is a namespace on the empty file `path`; return False if none."""
+    device = os.stat("/proc/self/ns/net").st_dev
+    for source in sources:
+        with suppress(OSError):  # its process has ended, or its mount is gone too
+            if source.stat().st_dev == device:
+                _pin(str(source), path)
+                return True
+    return False
 
 
 def is_pinned(path: Path) -> bool:

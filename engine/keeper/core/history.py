@@ -29,6 +29,7 @@ class RepairHistory:
     """The recent repairs of one kind of kernel state. Objects are named as in messages."""
 
     def __init__(self, *, is_error: bool) -> None:
+        self.remedy = "look for a firewall or network manager that has changed or locked it"
         self._is_error = is_error
         self._streaks: dict[str, _Streak] = {}
         self._failed: Mapping[str, str] = {}
@@ -62,8 +63,7 @@ class RepairHistory:
             for name, reason in sorted(self._failed.items()):
                 yield NodeProblem(
                     reason="network-state-lost",
-                    message=f"Skep cannot restore {name}: {reason}. It keeps trying; look for a "
-                    "firewall or network manager that has changed or locked it",
+                    message=f"Skep cannot restore {name}: {reason}. It keeps trying; {self.remedy}",
                     is_error=self._is_error,
                 )
         for name, streak in sorted(self._list_streaks(now_s)):

@@ -6,11 +6,12 @@ The first host is the only manager. The tests watch the second, and the last one
 from __future__ import annotations
 
 import os
+import re
 import signal
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -27,6 +28,7 @@ from tests.integration.cluster.gateway import (
 )
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.lan import run
 from tests.integration.cluster.leftovers import find_swarm_leftovers
 from tests.integration.cluster.services import wait_for_tasks
 from tests.integration.cluster.test_overlay import get_health, resolve
@@ -104,6 +106,60 @@ def test_names_resolve_while_the_daemon_is_away(swarm: Cluster, client: Path, fa
         wait_for_more(results)
 
     assert (set(results), len(find_standby(worker))) == ({(1, 2)}, 1)
+
+
+_UNMOUNT = (
+    'for pin in "$1"/netns/* "$1"/overlay/*; do umount "$pin" || exit; done; shift; exec "$@"'
+)
+
+
+def test_daemon_in_a_new_mount_namespace_recovers_the_namespaces(
+    swarm: Cluster, client: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    worker = swarm[1]
+    address, log_size = resolve(client, "web")[0], len(worker.log.read_text())
+    unshare = ["unshare", "--mount", "sh", "-c", _UNMOUNT, "-", str(worker.root / "exec")]
+
+    with steady_requests(Connection(client, address, 80)) as tally, steady_lookups(client) as names:
+        worker.crash()
+        with monkeypatch.context() as patch:
+            patch.setattr(Host, "daemon", [*unshare, *worker.daemon])
+            worker.start()
+        wait_until_daemon_answers_names(worker)
+        wait_until(lambda: get_health(host_netns(swarm[0]), worker) == (200, 1), "health")
+        wait_for_more_responses([tally])
+        log = worker.log.read_text()[log_size:]
+        worker.crash()
+        worker.start()
+
+    assert (set(names), tally.failures) == ({(1, 2)}, [])
+    assert re.findall(r"network\.\w*(?:recovered|restored|lost|failed|removed)", log) == [
+        "network.namespaces_recovered"
+    ]
+
+
+def test_tunnel_that_cannot_be_restored_is_named_until_it_can(swarm: Cluster, client: Path) -> None:
+    manager, worker, _ = swarm
+    network = manager.get("/networks/front")
+    vni = network["Options"]["com.docker.network.driver.overlay.vxlanid_list"]
+    pin = str(worker.root / "exec/overlay" / network["Id"])
+    worker.crash()
+    run("nsenter", f"--net={pin}", "ip", "link", "delete", f"vx{vni}")
+    run("umount", pin)
+    worker.run("ip", "link", "add", "foreign", "type", "vxlan", "id", vni, "dstport", "4789")
+
+    worker.start()
+
+    def is_named() -> bool:
+        return f"VXLAN id {vni}" in manager.skep("status", check=False)
+
+    wait_until(is_named, "the finding", 30)
+    worker.run("ip", "link", "delete", "foreign")
+    wait_until(lambda: not is_named(), "the end of the finding", 60)
+    wait_until(lambda: len(resolve(client, "tasks.web")) == 2, "both tasks to be reached", 30)
+    for address in resolve(client, "tasks.web"):
+        with closing(Connection(client, address, 80)) as connection:
+            assert connection.get("/").version == "1"
 
 
 def test_killed_holder_is_replaced(swarm: Cluster, client: Path) -> None:

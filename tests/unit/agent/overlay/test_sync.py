@@ -133,6 +133,18 @@ async def test_failed_update_triggers_resync() -> None:
     assert ["b", "b", "a", "b"] == [update.network_id for update in harness.plane.applied]
 
 
+async def test_update_that_fails_again_is_a_problem_until_it_succeeds() -> None:
+    harness, counts = OverlayHarness(), []
+    update = OverlayUpdate(is_complete=True, networks=(full_update("a"),), sequence=1)
+
+    for failing in ({"a"}, {"a"}, set()):
+        harness.plane.failing = failing
+        await harness.overlays.apply_update(update)
+        counts.append(len(harness.overlays.list_problems()))
+
+    assert counts == [0, 1, 0]
+
+
 async def test_network_is_dropped_after_its_last_container() -> None:
     """The last container may outlive the update that removes its network."""
     harness = OverlayHarness()

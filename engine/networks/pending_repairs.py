@@ -1,0 +1,64 @@
+"""Changes to running containers' networks that have failed. The keeper repeats and reports them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+from api.errors import SkepError
+from engine.networks.record import SandboxRecord
+from engine.networks.store import NetworkStore
+from engine.ports.network import Repairs
+
+SandboxRepair = Callable[[SandboxRecord], Awaitable[None]]
+
+
+class _Pending(NamedTuple):
+    container_id: str
+    reason: str
+    repair: SandboxRepair
+
+
+class PendingRepairs:
+    """The failed changes by name. `on_added` asks for a call of `retry`."""
+
+    def __init__(self) -> None:
+        self.on_added: Callable[[], None] = lambda: None
+        self._pending: dict[str, _Pending] = {}
+        self._is_retrying = False
+
+    def add(self, sandbox: SandboxRecord, part: str, reason: str, repair: SandboxRepair) -> None:
+        """Record that a part of a sandbox, such as "the resolver", could not be set up.
+
+        repair:  gets the current record. If it fails, it raises a SkepError or calls `add` again.
+        """
+        name = f"{part} of container {sandbox.container_name}"
+        self._pending[name] = _Pending(sandbox.container_id, reason, repair)
+        if not self._is_retrying:
+            self.on_added()
+
+    async def retry(self, store: NetworkStore) -> Repairs:
+        """Repeat each change once; forget those of containers that have stopped."""
+        restored, self._is_retrying = [], True
+        try:
+            for name in [*self._pending]:
+                pending = self._pending.pop(name)
+                try:
+                    if await _repair(store, pending) and name not in self._pending:
+                        restored.append(name)
+                except SkepError as error:
+                    self._pending[name] = pending._replace(reason=error.message)
+        finally:
+            self._is_retrying = False
+        return Repairs(restored, {name: pending.reason for name, pending in self._pending.items()})
+
+
+async def _repair(store: NetworkStore, pending: _Pending) -> bool:
+    if store.sandbox(pending.container_id) is None:
+        return False  # asking for its lock would create one
+    async with store.lock(pending.container_id):
+        sandbox = store.sandbox(pending.container_id)
+        if sandbox is None or sandbox.has_exited:
+            return False
+        await pending.repair(sandbox)
+        return True
