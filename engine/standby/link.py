@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 import structlog
 
+from engine.adapters.network.netns import is_pinned
 from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
 from engine.adapters.worker_launcher import worker_command
 from engine.standby import messages
@@ -31,7 +32,7 @@ class Inheritance:
     """The state that the holder has kept from an earlier daemon.
 
     inodes:   of all namespaces that it holds, by path.
-    sockets:  the resolvers' sockets in those that still exist.
+    sockets:  the resolvers' sockets in those that no other namespace has replaced.
     """
 
     inodes: dict[str, str] = field(default_factory=dict)
@@ -119,7 +120,10 @@ def _receive_inheritance(
         match words:
             case [messages.HOLD, path, inode, *_]:
                 inheritance.inodes[path] = inode
-                if descriptors and messages.read_inode(path) == inode:
+                # In a new mount namespace, the daemon has yet to mount the namespace again.
+                if descriptors and (
+                    messages.read_inode(path) == inode or not is_pinned(Path(path))
+                ):
                     inheritance.sockets[path] = [
                         undo.enter_context(socket.socket(fileno=os.dup(descriptor)))
                         for descriptor in descriptors
