@@ -171,7 +171,9 @@ class Round:
 
     def _list_orphans(self):
         """Return the containers that run without a task, and the tasks that have not settled."""
+        # A task that was cancelled before it got a node stays in the history as pending.
         tasks = self._shop.manager.get("/tasks")
+        tasks = [t for t in tasks if t.get("NodeID") or t["DesiredState"] != "shutdown"]
         wanted = {t["ID"] for t in tasks if t["DesiredState"] == t["Status"]["State"] == "running"}
         unsettled = {t["ID"] for t in tasks if t["Status"]["State"] not in _ENDED} - wanted
         containers = {
