@@ -34,8 +34,21 @@ def stop_duplicates(draft: ServiceDraft) -> None:
         if is_move_in_progress(draft, runnable) and (clean or draft.view.stable is not None):
             continue
         for group in (*draft.split_by_side(clean), *draft.split_by_side(dirty)):
-            for task in sorted(group, key=_keep_order)[1:]:
-                draft.set_desired_state(task, TaskState.SHUTDOWN)
+            ranked = sorted(group, key=_keep_order)
+            for task in ranked[1:]:
+                is_needless = _is_waiting_copy(task, ranked[0])
+                draft.set_desired_state(
+                    task, TaskState.REMOVE if is_needless else TaskState.SHUTDOWN
+                )
+
+
+def _is_waiting_copy(task: Task, kept: Task) -> bool:
+    """Return whether a task was to replace one whose node has returned, and never started.
+
+    As the slot's newest task, it would go on saying that it waits for that node.
+    """
+    is_copy = task.replaced_task_id == kept.id and task.spec_version == kept.spec_version
+    return is_copy and task.desired_state is TaskState.READY
 
 
 def _keep_order(task: Task) -> tuple[bool, int]:

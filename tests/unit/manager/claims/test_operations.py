@@ -91,6 +91,7 @@ def test_slot_waits_for_its_node_and_says_so(machine, cluster, cause) -> None:
     machine.converge(finishes_rollouts=True)
     assert get_running_nodes(cluster) == nodes
     assert (get_task(cluster, 1).id == old.id) is (cause == "down")
+    assert list_claims(cluster.env)[0].State == "running"
 
 
 def test_slot_of_a_removed_node_waits_until_its_claim_is_moved(machine, cluster) -> None:
