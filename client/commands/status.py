@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import Future, wait
+from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextvars import copy_context
 from functools import partial
 from http import HTTPStatus
 from threading import Thread
+from typing import Any, TypeVar
 
 from api.errors import SkepError
 from api.types.overview import MANAGER_SILENT, Finding, Overview
@@ -21,6 +22,8 @@ from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_object
 from client.output.hazards import print_hazards
 from client.output.terminal import Color, colored, print_error
+
+T = TypeVar("T")
 
 _COLORS: Mapping[Level, Color] = {
     Level.ERROR: "red",
@@ -59,25 +62,28 @@ def _show_status(args: argparse.Namespace) -> int:
 def _fetch_overview(api: ApiClient) -> Overview:
     """Return the managers' overview. Without a leader, add the node's own view, or return that."""
     request = _start_in_thread(partial(api.get, "/cluster/overview", Overview))
-    own = None
+    get_own: Callable[[], list[Finding]] = partial(_fetch_own_problems, api)
     if not wait([request], _SLOW_ANSWER_S).done:
-        own = _fetch_own_problems(api)
-        is_hanging = any(finding.Reason == MANAGER_SILENT for finding in own)
+        diagnosis = _start_in_thread(partial(_fetch_own_problems, api))
+        get_own = diagnosis.result
+        both: list[Future[Any]] = [request, diagnosis]
+        wait(both, return_when=FIRST_COMPLETED)
+        is_hanging = not request.done() and any(f.Reason == MANAGER_SILENT for f in get_own())
         if is_hanging and not wait([request], _HANGING_MANAGER_S).done:
-            return add_node_problems(_NO_OVERVIEW, own)
+            return add_node_problems(_NO_OVERVIEW, get_own())
     try:
         overview = request.result()
     except ErrorResponse as error:
         if error.http_status != HTTPStatus.SERVICE_UNAVAILABLE:
             raise
-        own = _fetch_own_problems(api) if own is None else own
+        own = get_own()
         if not any(finding.Level is Level.ERROR for finding in own):
             raise
         print_error(f"skep status: {error.message}")
         return add_node_problems(_NO_OVERVIEW, own)
     if not overview.IsStale:
         return overview
-    return add_node_problems(overview, _fetch_own_problems(api) if own is None else own)
+    return add_node_problems(overview, get_own())
 
 
 def _fetch_own_problems(api: ApiClient) -> list[Finding]:
@@ -87,9 +93,9 @@ def _fetch_own_problems(api: ApiClient) -> list[Finding]:
         return []  # the user may lack the right; the managers' answer stands by itself
 
 
-def _start_in_thread(fetch: Callable[[], Overview]) -> Future[Overview]:
+def _start_in_thread(fetch: Callable[[], T]) -> Future[T]:
     """Call `fetch` in a thread that, unlike an executor's, does not delay the exit."""
-    future: Future[Overview] = Future()
+    future: Future[T] = Future()
 
     def run() -> None:
         try:
