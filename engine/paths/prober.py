@@ -124,9 +124,9 @@ class Prober:
             for key in withdrawn - self._withdrawn:
                 log.info("path.withdrawn", address=key.address, is_encrypted=key.is_encrypted)
             for key in self._withdrawn - withdrawn:
-                log.info(
-                    "path.no_longer_withdrawn", address=key.address, is_encrypted=key.is_encrypted
-                )
+                is_back = self._monitor.has_answered(key)
+                event = "path.restored" if is_back else "path.no_longer_probed"
+                log.info(event, address=key.address, is_encrypted=key.is_encrypted)
                 self._machines.pop(key, None)
             self._withdrawn = withdrawn
             self._must_apply.set()

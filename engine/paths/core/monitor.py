@@ -80,6 +80,10 @@ class PathMonitor:
             if path.spec.routes
         )
 
+    def has_answered(self, key: PathKey) -> bool:
+        """Return whether a path is still probed, and has ever answered."""
+        return key in self._paths and self._paths[key].has_answered
+
     def list_failed(self) -> list[Path]:
         """Return the paths that do not answer at present."""
         return [path for path in self._withdrawn if path.is_failed]
