@@ -51,6 +51,9 @@ class Round:
         self._began_s = time.monotonic()
         with self._fault.cause(self._victim, self._others, self._chance):
             self._watch_fault()
+            lasted_s = time.monotonic() - self._began_s
+        if lasted_s > self._duration_s + 2:
+            print(f"    the fault lasted {lasted_s:.1f} s: `skep status` was slow", flush=True)
         self._wait_for("the nodes", self._list_absent_nodes)
         next(steps, None)
         self._wait_for("the application", self._list_wrong_answers)

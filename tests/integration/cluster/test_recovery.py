@@ -161,7 +161,12 @@ def test_manager_with_a_full_disk_stops_and_recovers() -> None:
         full.free_disk()
         wait_for_managers(full, 3)
         wait_until(lambda: "disk" not in others[0].skep("status", check=False), "no finding", 30)
-        wait_until(lambda: written <= configs(full), "the manager to catch up")
+
+        def has_caught_up() -> bool:  # a write that failed before may still end the manager once
+            names = output_or_error(full, "config", "ls", "--format", "{{.Name}}")
+            return written <= set(names.split())
+
+        wait_until(has_caught_up, "the manager to catch up", 30)
 
 
 def test_node_with_a_full_disk_gets_no_tasks_until_space_is_freed() -> None:
