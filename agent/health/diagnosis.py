@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from agent.core.addresses import split_host_port
+from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.health.monitor import HealthMonitor
 from api.errors import SkepError, Unavailable
 from api.path_remedies import PATH_REASONS, describe_remedy
@@ -75,6 +76,14 @@ def describe_paths(
         message = f"this node ({own_address}) cannot reach {peers}: {remedy}"
         problems.append(NodeProblem(reason=reason, message=message))
     return problems
+
+
+def describe_stopped_manager(status: SwarmStatus) -> list[NodeProblem]:
+    """Return a problem while the node's manager has ended with an error, and is started again."""
+    if status.manager is not ManagerPhase.STARTING or not status.error:
+        return []
+    message = f"its own manager has stopped, and is started again: {status.error}"
+    return [NodeProblem(reason="manager-stopped", message=message)]
 
 
 async def _check_manager(env: DiagnosisEnv, address: str) -> list[NodeProblem]:

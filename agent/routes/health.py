@@ -8,7 +8,7 @@ import os
 from starlette.requests import Request
 
 from agent.core.swarm_status import ManagerPhase
-from agent.health.diagnosis import expire
+from agent.health.diagnosis import describe_stopped_manager, expire
 from agent.ports.manager_api import ManagerRequest, fetch
 from agent.swarm.env import SwarmEnv
 from api.errors import SkepError
@@ -48,8 +48,8 @@ async def get_node_health(request: Request, query: Query) -> JsonResponse:
 
 
 async def _check_own_manager(env: SwarmEnv) -> list[NodeProblem]:
-    if env.membership.status.manager is not ManagerPhase.SERVING:
-        return []
+    if (status := env.membership.status).manager is not ManagerPhase.SERVING:
+        return describe_stopped_manager(status)
     try:
         request = ManagerRequest(b"GET", b"/health/live")
         await wait_first(fetch(env.manager, request), expire(env.clock))

@@ -100,7 +100,7 @@ def is_about_path(finding: Finding) -> bool:
 
 def is_known(finding: Finding, problems: Sequence[str]) -> bool:
     """Return whether another probe has already reported a problem that the node has found."""
-    if finding.Reason == "no-session":
+    if finding.Reason in ("no-session", "manager-stopped"):
         return any(problem.startswith("swarm: ") for problem in problems)
     if finding.Reason == "manager-unreachable":
         addresses = (problem.partition(_OPEN_PORT)[2] for problem in problems)

@@ -1,0 +1,20 @@
+"""A node names its manager's failure, so that `skep status` has an answer there."""
+
+import pytest
+
+from agent.core.swarm_status import ManagerPhase, SwarmStatus
+from agent.health.diagnosis import describe_stopped_manager
+
+
+@pytest.mark.parametrize(
+    ("phase", "error", "is_reported"),
+    [
+        (ManagerPhase.STARTING, "the disk is full", True),
+        (ManagerPhase.STARTING, "", False),
+        (ManagerPhase.LOCKED, "no key", False),
+    ],
+)
+def test_only_a_manager_that_has_failed_is_an_error(phase, error, is_reported):
+    problems = describe_stopped_manager(SwarmStatus(in_swarm=True, manager=phase, error=error))
+
+    assert [p.is_error and p.message.endswith(error) for p in problems] == [True] * is_reported
