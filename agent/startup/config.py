@@ -20,7 +20,7 @@ from agent.startup.engine_settings import (
     or_default,
 )
 from agent.startup.options import KEYS, DaemonOptions, ProxyOptions
-from agent.startup.origin import Origin, read_origin
+from agent.startup.origin import NEW_ORIGIN, Origin, read_origin
 from agent.startup.tls import choose_tls
 from api.auto_unlock import AutoUnlockSettings
 from api.errors import InvalidArgument
@@ -76,7 +76,7 @@ class DaemonConfig:
     warnings: tuple[str, ...] = ()
     metrics_address: Address | None = None
     proxies: Mapping[str, str] = field(default_factory=dict)
-    origin: Origin = field(default_factory=Origin)
+    origin: Origin = NEW_ORIGIN
 
 
 def read_config(
@@ -156,7 +156,7 @@ def read_file(file: Path, *, must_exist: bool = False) -> dict[str, Any]:
 def build_config(
     values: Mapping[str, Any],
     file: Path = DEFAULT_FILE,
-    get_origin: Callable[[Path], Origin] = lambda _: Origin(),
+    get_origin: Callable[[Path], Origin] = lambda _: NEW_ORIGIN,
 ) -> DaemonConfig:
     """Build the configuration from the values of daemon.json; empty values mean the defaults.
 

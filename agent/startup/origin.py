@@ -38,6 +38,8 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     compatibility_level: CompatibilityLevel = CompatibilityLevel.V0_3
 
 
+NEW_ORIGIN: Final = Origin(compatibility_level=NEWEST_LEVEL)
+"""That of a data root which this release creates."""
 _STRICT_ORIGIN: Final = Origin(
     has_exact_registry_ports=True, compatibility_level=CompatibilityLevel.V0_2
 )
@@ -55,9 +57,9 @@ def read_origin(data_root: Path) -> Origin:
         # An engine-id file without that directory means that 0.1.0 created the data root.
         if any((root / "engine-id").exists() for root in roots):
             return Origin(allows_anonymous_tls=True, compatibility_level=CompatibilityLevel.V0_2)
-        return Origin(compatibility_level=NEWEST_LEVEL)
     except (OSError, msgspec.MsgspecError):
         return _STRICT_ORIGIN
+    return NEW_ORIGIN
 
 
 def write_origin(data_root: Path, origin: Origin) -> None:
