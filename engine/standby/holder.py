@@ -4,7 +4,7 @@ It reads no query. When it sees one, it asks whether the daemon runs. If the dae
 does not answer, it starts the server (`server.py`) on the same sockets, until a daemon answers.
 It exits when its socket file is gone, or when no daemon and none of its namespaces are left.
 
-To stay small, it imports only a few modules of the standard library.
+To stay small, it imports only a few light modules.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ import socket
 import time
 
 from engine.standby import messages
+from process import linux
 
 _PONG_TIMEOUT_S = 0.5
 _PING_INTERVAL_S = 0.2
@@ -47,7 +48,7 @@ class _Server:
 
     def start(self, snapshot: int, sockets: dict[str, tuple[int, ...]]) -> None:
         stdin, self._pipe = os.pipe()
-        self._stderr = os.memfd_create("stderr")
+        self._stderr = linux.memfd_create("stderr")
         for descriptor in (snapshot, *(fd for pair in sockets.values() for fd in pair)):
             os.set_inheritable(descriptor, True)  # noqa: FBT003  (it takes no keywords)
         words = [":".join((*map(str, pair), path)) for path, pair in sockets.items()]

@@ -8,6 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from engine.core.networks.dns import DnsEntry, DnsView
+from process import linux
 
 
 class ResolverSnapshot(Struct, frozen=True):
@@ -31,7 +32,7 @@ class StandbySnapshot(Struct, frozen=True, kw_only=True):
 
 def write_snapshot(snapshot: StandbySnapshot) -> int:
     """Return the descriptor of a new file, which needs no disk space. Errors: OSError."""
-    with open(os.memfd_create("snapshot"), "wb") as file:
+    with open(linux.memfd_create("snapshot"), "wb") as file:
         file.write(msgspec.msgpack.encode(snapshot))
         return os.dup(file.fileno())
 
