@@ -199,6 +199,9 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
     "api.types.hazards": {
         "Hazard": classify("Kind Object", Message=MESSAGE, Remedy=MESSAGE),
     },
+    "api.types.host_networks": {
+        "HostNetworks": classify(subnets=ADMIN, routes=ADMIN, bridges=ADMIN),
+    },
     "api.types.images": {
         "ImageManifestData": classify("Platform Containers"),
         "AttestationManifestData": classify("For"),
