@@ -157,9 +157,20 @@ form_swarm() {
     local token
     on_node 1 swarm init --advertise-addr "$(address 1)" >/dev/null
     token=$(on_node 1 swarm join-token -q manager)
-    for node in "${nodes[@]:1}"; do
-        on_node "$node" swarm join --token "$token" "$(address 1):2377" >/dev/null
+    for node in "${nodes[@]:1}"; do join_swarm "$node" "$token"; done
+}
+
+join_swarm() { # on a slow machine, a join outlasts its command
+    local error
+    error=$(on_node "$1" swarm join --token "$2" "$(address 1):2377" 2>&1) && return
+    for _ in $(seq 240); do
+        case $(on_node "$1" info --format '{{.Swarm.LocalNodeState}}') in
+            active) return ;;
+            pending) sleep 0.5 ;;
+            *) break ;;
+        esac
     done
+    fail "node$1 did not join." "$error"
 }
 
 wait_for_swarm() {
