@@ -10,6 +10,8 @@ import pytest
 
 from tests.manual.pages import ROOT, example
 
+# The guest's root directory is an overlay, which cannot hold the containers' own overlays.
+_DISK = "mount -t tmpfs disk /var/lib\n"
 _ROTATION = """
 skep rollout status --watch web
 docker service update -q --label-add skep.rollout.strategy=rolling web
@@ -30,7 +32,7 @@ def test_readme_releases_a_canary_and_a_rotation_reaches_every_task():
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 
     result = subprocess.run(
-        ["bash", "-ec", example("README.md", "first-cluster", changes)],
+        ["unshare", "-m", "bash", "-ec", _DISK + example("README.md", "first-cluster", changes)],
         cwd=ROOT, env={**os.environ, "PATH": path}, stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
     )  # fmt: skip
