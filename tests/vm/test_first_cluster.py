@@ -27,7 +27,7 @@ make down
 def test_readme_releases_a_canary_and_a_rotation_reaches_every_task():
     changes = {
         "make down  ": _ROTATION,
-        "strategy=canary ": "strategy=canary --label skep.rollout.bake=1s ",
+        "=canary ": "=canary --label skep.rollout.bake=1s --label skep.rollout.min-requests=0 ",
     }
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 
