@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 from contextlib import closing
 from pathlib import Path
@@ -77,3 +78,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         if item.get_closest_marker("soak") and not os.environ.get("SKEP_SOAK"):
             item.add_marker(pytest.mark.skip(reason="takes minutes: make test-soak"))
     items.sort(key=lambda item: rank.get(item.path.parent, len(rank)))
+
+
+def pytest_collection_finish() -> None:
+    """Keep the garbage collector from walking all modules and tests in each full collection."""
+    gc.collect()
+    gc.freeze()
