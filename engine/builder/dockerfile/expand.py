@@ -18,6 +18,7 @@ _NAME = re.compile(r"[0-9]+|[@*#?$!-]|\w+")
 _PATTERN_OVERHEAD_CHARS = 8  # the fixed cost of a compiled pattern, in characters
 _MAX_GROWTH_CHARS = 1 << 20  # the number of characters that variables may add to one word
 _PATTERN_BYTES = 512  # estimated memory per character of a compiled pattern
+_MAX_DEPTH = 128  # each level takes up to five of Python's 1,000 stack frames
 
 
 def expand(
@@ -45,10 +46,7 @@ def expand(
         set() if undefined is None else undefined,
         budget or ExpansionBudget(),
     )
-    try:
-        return expander.read("")
-    except RecursionError:
-        raise InvalidArgument("substitutions are nested too deeply") from None
+    return expander.read("")
 
 
 class _Expander:
@@ -71,6 +69,7 @@ class _Expander:
         self._budget = budget
         self._growth = 0
         self._position = 0
+        self._depth = 0
 
     def read(self, end: str, *, keep_escapes: bool = False) -> str:
         """Expand the text up to the character `end` ("" for all of it), and consume `end`.
@@ -144,7 +143,11 @@ class _Expander:
         if value is None:
             self._undefined.add(name[0])
         self._budget.charge_strings([value or ""])
+        if self._depth == _MAX_DEPTH:
+            raise InvalidArgument("substitutions are nested too deeply")
+        self._depth += 1
         expanded = self._apply_modifier(name[0], value) if is_braced else value or ""
+        self._depth -= 1
         self._growth += len(expanded)
         if self._growth > _MAX_GROWTH_CHARS + len(self._text):
             raise self._error(

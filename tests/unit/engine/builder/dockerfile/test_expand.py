@@ -73,6 +73,15 @@ def test_invalid_substitution_has_buildkit_error_message(word: str, message: str
     assert caught.value.message.endswith(message)
 
 
+def test_substitutions_nest_128_levels_deep_and_no_deeper() -> None:
+    def nest(depth):
+        return '${NOT:-"' * depth + "x" + '"}' * depth
+
+    assert expand(nest(128) * 2, VARIABLES) == "xx"
+    with pytest.raises(InvalidArgument, match="nested too deeply"):
+        expand(nest(129), VARIABLES)
+
+
 def test_backtick_can_be_the_escape_character() -> None:
     assert "c:\\xxyy $FOO" == expand("c:\\$FOO `$FOO", VARIABLES, "`")
 
