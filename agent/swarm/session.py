@@ -22,6 +22,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.core.host_networks import has_moved
+from agent.core.leader_link import LeaderLink, LinkFailure
 from agent.core.peers import ManagerPeers
 from agent.core.reconnect import Failure, choose_backoff
 from agent.ports.dispatcher import (
@@ -135,8 +136,7 @@ class ManagerSession:
         self._session_id = ""
         self._failures = 0
         self._tried: list[str] = []
-        self._failed_leader = ""  # its next session goes through a follower
-        self._is_relayed = False
+        self._link = LeaderLink()
         self._reconnect_window_s = self._heartbeat_s = 0.0
         self._lost_s = self._logged_s = -math.inf
         self._successor_address = ""
@@ -219,7 +219,7 @@ class ManagerSession:
             if redirect is None:
                 # The session is restarted on purpose; the same manager is still the leader.
                 leader_address, redirects = address, 0
-                referrer = referrer if self._is_relayed else ""
+                referrer = referrer if self._link.is_relayed else ""
             elif redirect.address and redirects < _MAX_REDIRECTS:
                 self._remember_attempt(address)
                 self.peers = self.peers.with_address(redirect.node_id, redirect.address)
@@ -237,34 +237,34 @@ class ManagerSession:
     async def _connect_to_leader(self, address: str, referrer: str) -> LeaderRedirect | None:
         """Run a session with the leader: directly, or else through the follower that named it.
 
-        A leader that refuses the connection has probably just ended, so only the next attempt asks
-        for a relay. Errors: as `_connect`.
+        Errors:  as `_connect`.
         """
         detour = self._env.detour
         if detour is None or any(map(self._env.is_own_manager, (address, referrer))):
-            self._is_relayed = False
-            await self._find_reachable(address, may_change=False)
-            return await self._connect(address)
-        has_failed, self._failed_leader = self._failed_leader == address, ""
-        self._is_relayed = False
-        if not has_failed:
+            self._link = LeaderLink()
+            return await self._connect_directly(address)
+        self._link = self._link.start_attempt(address)
+        if not self._link.is_relayed:
             try:
-                await self._find_reachable(address, may_change=False)
-                return await self._connect(address)
+                return await self._connect_directly(address)
             except Unavailable as error:
-                if not (isinstance(error, Unreachable) and error.is_silent):
-                    self._failed_leader = address if self._may_be_broken_link(error) else ""
+                self._link = self._link.record_failure(self._judge_link(error))
+                if not self._link.is_relayed:
                     raise
         async with detour.open(referrer, address, self._env.credentials()):
-            self._is_relayed = True
             return await self._connect(address)
 
-    def _may_be_broken_link(self, error: Unavailable) -> bool:
-        """Return whether a failure may be the link's; handshakes in a large cluster are slow."""
+    async def _connect_directly(self, address: str) -> LeaderRedirect | None:
+        await self._find_reachable(address, may_change=False)
+        return await self._connect(address)
+
+    def _judge_link(self, error: Unavailable) -> LinkFailure:
         if isinstance(error, Unreachable):
-            return True
+            return LinkFailure.SILENT if error.is_silent else LinkFailure.UNCLEAR
         has_answered = self._has_lost_session or isinstance(error, NoLeader)
-        return not has_answered and not self._reconnect_window_s
+        # In a large cluster, a handshake that times out was probably only slow.
+        is_large = self._reconnect_window_s > 0
+        return LinkFailure.ANSWERED if has_answered or is_large else LinkFailure.UNCLEAR
 
     async def _is_directly_reachable(self, address: str) -> bool:
         try:
@@ -335,7 +335,7 @@ class ManagerSession:
         if isinstance(first_message, LeaderRedirect):
             return first_message
         response_s = self._env.clock.now_s() - started_s
-        self._failures, self._failed_leader = 0, ""
+        self._failures, self._link = 0, self._link.record_session()
         self._session_id = first_message.session_id
         self.peers = self.peers.observe(address, succeeded=True)
         log.info("session.registered", manager=address, session_id=first_message.session_id)
