@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec import Struct
 
+from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 
 
@@ -30,6 +32,28 @@ class CutOffNodes(Struct, frozen=True, kw_only=True):
 
 
 NONE_CUT_OFF: Final = CutOffNodes()
+
+
+def select_avoided_nodes(
+    cut_off_ids: frozenset[str],
+    eligible_ids: Iterable[str],
+    slot_tasks: Iterable[Task],
+    data_node_ids: Iterable[str],
+) -> frozenset[str]:
+    """Return the cut-off nodes that new tasks must not get.
+
+    A task stays with its data. It also takes a cut-off node if no other could ever run it, unless
+    it would replace a task of its slot that is still reached.
+    """
+    has_alternative = not cut_off_ids.issuperset(eligible_ids)
+    if has_alternative or any(
+        task.status.State is TaskState.RUNNING
+        and task.desired_state is TaskState.RUNNING
+        and task.node_id not in cut_off_ids
+        for task in slot_tasks
+    ):
+        return cut_off_ids.difference(data_node_ids)
+    return frozenset()
 
 
 def has_overlay_address(task: Task) -> bool:

@@ -18,7 +18,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.cluster_view import ClusterView
 from manager.core.scheduler.constraint import Constraint
-from manager.core.scheduler.cut_off import NONE_CUT_OFF, CutOffNodes
+from manager.core.scheduler.cut_off import NONE_CUT_OFF, CutOffNodes, select_avoided_nodes
 from manager.core.scheduler.filters import CutOffFilter, Filter, VolumeStateFilter
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.pending import PendingTasks
@@ -275,34 +275,23 @@ class Scheduler:
     def _select_avoided_nodes(
         self, sample: Task, task_ids: Sequence[str], extra: Sequence[Filter]
     ) -> frozenset[str]:
-        """Return the cut-off nodes that these tasks must not get.
-
-        A task stays with its data. It also takes a cut-off node if no other could ever run it,
-        unless it would replace a task that is still reached.
-        """
+        """Return the cut-off nodes that these tasks must not get."""
         cut_off_ids = self._cut_off.select(sample) if self._cut_off else frozenset()
         if not cut_off_ids:
             return cut_off_ids
         requirements = self._get_requirements(sample)
         tasks = [*filter(None, map(self._pending.task, task_ids))]
         pipeline = FilterPipeline(requirements)
-        has_alternative = any(
-            info.node.id not in cut_off_ids
-            and pipeline.filter_static([info])
-            and all(node_filter.fits(info) for node_filter in extra)
+        eligible_ids = (
+            info.node.id
             for info in self._view.infos
+            if pipeline.filter_static([info]) and all(other.fits(info) for other in extra)
         )
-        if not has_alternative and not any(
-            other.status.State is TaskState.RUNNING
-            and other.desired_state is TaskState.RUNNING
-            and other.node_id not in cut_off_ids
-            for task in tasks
-            for other in self._get_slot_tasks(task)
-        ):
-            return frozenset()
-        if not requirements.writes_volume:
-            return cut_off_ids
-        return cut_off_ids - {id_ for task in tasks for id_ in self._list_data_nodes(task)[:1]}
+        slot_tasks = (other for task in tasks for other in self._get_slot_tasks(task))
+        data_ids = (id_ for task in tasks for id_ in self._list_data_nodes(task)[:1])
+        return select_avoided_nodes(
+            cut_off_ids, eligible_ids, slot_tasks, data_ids if requirements.writes_volume else ()
+        )
 
     def _find_preferred_nodes(
         self, task_ids: Sequence[str], pipeline: FilterPipeline
