@@ -317,6 +317,11 @@ CORRECTIONS: Final = (
         "is `Disconnected`, and after 12.5 s `Down`, or later with `--dispatcher-heartbeat`",
     ),
     _for_all_levels(
+        "a task whose data is on a down node",
+        "gets the desired state `Shutdown`, and a new task waits for the node",
+        "keeps the desired state `Running`, and goes on if the node returns",
+    ),
+    _for_all_levels(
         "a command that would lock its sender out",
         "is refused only for `access apply` and `grant rm`",
         "needs `--force`",
