@@ -357,7 +357,16 @@ class OverlaySnapshotter:
         base = f"../roots/{container_id}"
         data = f"lowerdir={lower},upperdir={base}/upper,workdir={base}/work{self._options}"
         with self._rename_lock:
-            mount("overlay", merged, "overlay", 0, data + _format_context(mount_label))
+            try:
+                mount("overlay", merged, "overlay", 0, data + _format_context(mount_label))
+            except OSError as error:
+                if error.errno != errno.EINVAL:
+                    raise
+                raise Internal(
+                    f"overlay storage: {error}. The data root {self._roots.parent} must be on a "
+                    "local file system such as ext4 or XFS, not on NFS or on another overlay; "
+                    "`dmesg` has the kernel's reason"
+                ) from error
 
     def _get_link(self, chain_id: str) -> str:
         if chain_id not in self._link_by_chain:
