@@ -96,7 +96,7 @@ def test_leaders_daemon_is_away_until_its_tasks_are_replaced(swarm: Cluster) -> 
         assert "waits for the volume" in manager.docker("service", "ps", "--no-trunc", "db").stdout
         absent.start()
         wait_until(lambda: tasks(manager, "web")[-1]["Status"]["State"] == "shutdown", "its stop")
-        wait_until(lambda: tasks(manager, "db")[0]["DesiredState"] == "shutdown", "the end of it")
+        wait_until(lambda: len(tasks(manager, "db")) == 1, "the removal of db's replacement")
 
     assert [task["NodeID"] != old["NodeID"] for task in running_tasks(manager, "web")] == [True]
     assert [task["ID"] for task in running_tasks(manager, "db")] == [db["ID"]]
