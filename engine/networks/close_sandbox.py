@@ -41,6 +41,7 @@ async def close_sandbox(env: NetworksEnv, container_id: str) -> None:
     # container can publish the same port.
     release_ports(env, record.port_mappings)
     env.name_servers.close(container_id)
+    env.pending_repairs.forget(container_id)
     env.drivers.leave(record)
     env.store.unregister(container_id)
     env.store.begin_close()

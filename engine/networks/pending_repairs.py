@@ -37,25 +37,33 @@ class PendingRepairs:
         if not self._is_retrying:
             self.on_added()
 
+    def forget(self, container_id: str) -> None:
+        """Drop the changes of a sandbox that closes: its successor is set up from scratch."""
+        self._pending = {
+            name: pending
+            for name, pending in self._pending.items()
+            if pending.container_id != container_id
+        }
+
     async def retry(self, store: NetworkStore) -> Repairs:
         """Repeat each change once; forget those of containers that have stopped."""
         restored, self._is_retrying = [], True
         try:
             for name in [*self._pending]:
-                pending = self._pending.pop(name)
+                if (pending := self._pending.pop(name, None)) is None:
+                    continue  # its container has stopped meanwhile
                 try:
                     if await _repair(store, pending) and name not in self._pending:
                         restored.append(name)
                 except SkepError as error:
-                    self._pending[name] = pending._replace(reason=error.message)
+                    if store.sandbox(pending.container_id) is not None:
+                        self._pending[name] = pending._replace(reason=error.message)
         finally:
             self._is_retrying = False
         return Repairs(restored, {name: pending.reason for name, pending in self._pending.items()})
 
 
 async def _repair(store: NetworkStore, pending: _Pending) -> bool:
-    if store.sandbox(pending.container_id) is None:
-        return False  # asking for its lock would create one
     async with store.lock(pending.container_id):
         sandbox = store.sandbox(pending.container_id)
         if sandbox is None or sandbox.has_exited:

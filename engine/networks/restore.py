@@ -131,8 +131,10 @@ async def _repair_link(env: NetworksEnv, network_id: str, record: SandboxRecord)
 
 
 async def _retry_port(env: NetworksEnv, mapping: PortMapping, record: SandboxRecord) -> None:
+    """Try once, without waiting: a container that stopped meanwhile would keep the port."""
     if mapping in record.port_mappings:
-        await _restore_port_reservation(env, mapping)
+        env.reservations.reserve(mapping.protocol, mapping.host_ip, mapping.host_port)
+        forward_ports(env, [mapping])
 
 
 async def _restore_port_reservation(env: NetworksEnv, mapping: PortMapping) -> None:
