@@ -110,7 +110,8 @@ class PathMonitor:
                 self._paths[key] = Path(key, spec)
                 continue
             path.set_spec(spec)
-            if path in self._withdrawn and not spec.routes:  # it could never answer again
+            # Without a route, no probe could ever show that the path has recovered.
+            if (path in self._withdrawn or path.is_impaired) and not spec.routes:
                 self._forget(path)
                 self._paths[key] = Path(key, spec)
         used = {path: None for path in self._paths.values() if path.spec.is_in_use}

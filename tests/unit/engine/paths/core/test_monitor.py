@@ -234,6 +234,19 @@ def test_peer_without_a_route_is_not_withdrawn() -> None:
     assert world.monitor.withdrawn == set()
 
 
+def test_peer_without_a_route_is_no_longer_reported_for_large_packets() -> None:
+    world = World()
+    world.links[0].mtu = 1350
+    world.run(15 * SECOND)
+    assert world.list_limits() == [1350]
+
+    del world.members["own"]
+    world.announce()
+    world.run(SECOND)
+
+    assert world.monitor.list_broken() == []
+
+
 @pytest.mark.parametrize("mtu", [526, 1023, 1350, 1449])
 def test_largest_size_is_found_and_forgotten_after_a_repair(mtu: int) -> None:
     world = World()
