@@ -42,14 +42,14 @@ _PROBE_NOW_TIMEOUT_S = 8.0
 async def run_prober(env: OverlayEnv, clock: Clock) -> None:
     """Probe until cancelled. After an unexpected error, restore all targets and start again."""
     while True:
-        sockets = TunnelSockets()
-        prober = Prober(env, ProbedNetworks(env, sockets), clock, is_machine_up)
         try:
-            await prober.run()
+            sockets = TunnelSockets()
+            try:
+                await Prober(env, ProbedNetworks(env, sockets), clock, is_machine_up).run()
+            finally:
+                await sockets.close_all()
         except Exception:
             log.exception("paths.prober_failed")
-        finally:
-            await sockets.close_all()
         await clock.sleep(_RETRY_S)
 
 
