@@ -55,9 +55,9 @@ class TargetWithdrawal:
     async def give_up_connections(self, paths: Collection[PathKey]) -> None:
         """Let the established connections over these paths fail, if they wait for an answer."""
         for network in list_overlay_networks(self._env):
-            nodes = _select_addresses(network, paths)
-            addresses = get_network_state(self._env, network).list_withdrawn_addresses(nodes)
-            await delete_stuck_flows(self._env, network.id, addresses)
+            if (net_state := self._env.state.find(network.id)) is not None:
+                addresses = net_state.list_withdrawn_addresses(_select_addresses(network, paths))
+                await delete_stuck_flows(self._env, network.id, addresses)
 
     async def _publish(self, network: NetworkRecord, service_ids: set[str]) -> None:
         net_state = get_network_state(self._env, network)

@@ -126,3 +126,12 @@ async def test_only_datagrams_and_unanswered_connections_are_moved(node) -> None
     moved = FlowKind.DATAGRAMS | FlowKind.UNANSWERED
     deleted = {(target, kinds) for _, target, _, kinds in node.env.flows.deleted}
     assert (deleted, node.env.flows.resets) == ({("10.0.0.3", moved), ("10.0.1.3", moved)}, [])
+
+
+async def test_giving_up_connections_does_not_recreate_a_removed_network(node) -> None:
+    await withdraw(node, NODE_2)
+    node.env.state.forget("net1")
+
+    await TargetWithdrawal(node.env).give_up_connections([NODE_2])
+
+    assert node.env.state.find("net1") is None
