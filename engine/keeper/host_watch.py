@@ -57,6 +57,7 @@ class HostWatch:
             self._keeper.report_unwatched(Part.IPSEC, str(error))
             return
         watch.start(lambda: self._on_ipsec_changes(watch.read()))
+        self._keeper.report_watched(Part.IPSEC)
 
     def close(self) -> None:
         """End all subscriptions."""

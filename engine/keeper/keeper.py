@@ -57,7 +57,7 @@ class Keeper:
             part: RepairHistory(is_error=part is not Part.ACCEPT_RULES) for part in Part
         }
         self._histories[Part.SANDBOXES].remedy = "if that does not help, restart the container"
-        self._unwatched: list[NodeProblem] = []
+        self._unwatched: dict[Part, NodeProblem] = {}
         self._tasks: list[asyncio.Task[Never]] = []
 
     def notify(self, part: Part) -> None:
@@ -68,9 +68,13 @@ class Keeper:
         """Record that the kernel sends no notifications for a part."""
         log.warning("network.not_watched", part=part.value, error=reason)
         message = f"Skep will not notice if another program changes {part}: {reason}"
-        self._unwatched.append(
-            NodeProblem(reason="network-state-unwatched", message=message, is_error=False)
+        self._unwatched[part] = NodeProblem(
+            reason="network-state-unwatched", message=message, is_error=False
         )
+
+    def report_watched(self, part: Part) -> None:
+        """Undo `report_unwatched`, if it was called."""
+        self._unwatched.pop(part, None)
 
     def start(self, repairs: Mapping[Part, Repair]) -> None:
         """Start to repair."""
@@ -85,7 +89,7 @@ class Keeper:
         now_s = self._clock.now_s()
         histories = self._histories.values()
         problems = [problem for history in histories for problem in history.list_problems(now_s)]
-        return problems + self._unwatched
+        return [*problems, *self._unwatched.values()]
 
     async def _keep(self, part: Part, repair: Repair) -> Never:
         changed, history = self._changed[part], self._histories[part]

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from api.errors import Internal
+from engine.keeper.host_watch import HostWatch
 from engine.keeper.keeper import Keeper, Part
 from engine.ports.network import Repairs
 from tests.fakes.clock import FakeClock
@@ -46,6 +47,16 @@ class Host:
 
     def list_reasons(self) -> list[str]:
         return [problem.reason for problem in self.keeper.list_problems()]
+
+
+class QuietWatch:
+    """A netlink subscription that receives nothing."""
+
+    def __init__(self, protocol: int, groups: object) -> None:
+        return
+
+    def start(self, on_readable: object) -> None:
+        return
 
 
 @pytest.fixture
@@ -103,3 +114,20 @@ async def test_failed_repair_is_retried_and_reported_until_it_succeeds(
     host.error = None
     await host.pass_time(6)
     assert (host.has_table, host.list_reasons()) == (True, [])
+
+
+async def test_unwatched_part_is_reported_once_and_until_it_is_watched(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object) -> None:
+        raise OSError("too many open files")
+
+    watch = HostWatch(host.keeper, set)
+    monkeypatch.setattr("engine.keeper.host_watch.NetlinkWatch", refuse)
+    watch.watch_ipsec()
+    watch.watch_ipsec()
+    assert host.list_reasons() == ["network-state-unwatched"]
+
+    monkeypatch.setattr("engine.keeper.host_watch.NetlinkWatch", QuietWatch)
+    watch.watch_ipsec()
+    assert host.list_reasons() == []
