@@ -156,7 +156,7 @@ class OverlayDriver(NetworkDriver):
     ) -> bool:
         """Recreate the link if the network's namespace lacks it; return whether it did."""
         if not await self._env.namespaces.exists(network.id):
-            await open_namespace(self._env, network)  # `restore` has failed to
+            await open_namespace(self._env, network)  # `restore` could not open it
         if endpoint.link in await self._env.namespaces.list_bridge_ports(network.id):
             return False
         spec = self.link_spec(network, endpoint, {})

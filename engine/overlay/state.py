@@ -66,7 +66,7 @@ class NetworkState:
         return self.filtered.get(service_id) or self.services.get(service_id)
 
     def filter_service(self, service: OverlayService) -> OverlayService:
-        """Return a service without its unreachable targets; the same object if that is all."""
+        """Return a service without its unreachable targets; the same object if none is removed."""
         side = self.services.get(canary_side_id(service.id))
         return filter_targets(service, self.members, self.unreachable, side.targets if side else ())
 

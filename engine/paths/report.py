@@ -11,15 +11,6 @@ def list_broken_paths(env: OverlayEnv) -> tuple[BrokenPath, ...]:
     return env.state.broken_paths
 
 
-async def wait_for_broken_paths(
-    env: OverlayEnv, known: tuple[BrokenPath, ...]
-) -> tuple[BrokenPath, ...]:
-    """Wait until the broken paths differ from `known`, and return them."""
-    state = env.state
-    await state.broken_paths_changed.wait_for(lambda: state.broken_paths != known)
-    return state.broken_paths
-
-
 async def probe_paths(env: OverlayEnv) -> tuple[BrokenPath, ...]:
     """Probe all paths now, with small and full-sized packets, and return the broken paths.
 
