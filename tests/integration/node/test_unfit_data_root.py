@@ -11,7 +11,7 @@ from engine.adapters.images.overlayfs import OverlaySnapshotter
 
 @pytest.fixture
 def overlay(tmp_path):
-    """An overlay mount, such as the root directory of a container."""
+    """Yield an overlay mount, such as the root directory of a container."""
     for name in ("lower", "upper", "work", "merged"):
         (tmp_path / name).mkdir()
     options = f"lowerdir={tmp_path}/lower,upperdir={tmp_path}/upper,workdir={tmp_path}/work"
