@@ -17,10 +17,11 @@ from typing import Any
 import structlog
 from msgspec.structs import replace
 
+from agent.core.overlay_failures import UpdateFailures
 from agent.core.overlay_state import add_certificates
-from agent.core.overlay_updates import merge_updates
 from agent.overlay.connections import ConnectionCounter
 from agent.overlay.gateway import GatewayMonitor, UpdateAcknowledger
+from agent.overlay.inbox import UpdateInbox
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.overlay import OverlayDataPlane, SavedOverlays
 from api.errors import SkepError, Unavailable, Unsupported
@@ -90,9 +91,7 @@ class OverlaySync:
         self._node_id = node_id
         self._address = address
         self._pending_removal: set[str] = set()
-        # The reasons for what could not be applied, since the last full update and before it.
-        self._failures: dict[str, str] = {}
-        self._earlier_failures: dict[str, str] = {}
+        self._failures = UpdateFailures()
         self._announced_ids: set[str] = set()
         self._pin_counts: Counter[str] = Counter()
         self._release_needed = asyncio.Event()
@@ -129,15 +128,7 @@ class OverlaySync:
 
     def list_problems(self) -> list[NodeProblem]:
         """Return the updates that have failed, and then again when they were repeated."""
-        return [
-            NodeProblem(
-                reason="network-state-lost",
-                message=f"Skep cannot set up {subject}: {reason}. It keeps trying; until then, "
-                "drain the node",
-            )
-            for subject, reason in self._failures.items()
-            if subject in self._earlier_failures
-        ]
+        return self._failures.list_problems()
 
     def has_route(self, service_id: str) -> bool:
         """Return whether a service has an HTTP route on any network of this node."""
@@ -339,9 +330,7 @@ class OverlaySync:
         # restart.
         if update.keys is not None and (reason := await self._set_keys(update.keys)):
             failures["the keys of encrypted networks"] = reason
-        if update.is_complete:
-            self._earlier_failures, self._failures = self._failures, {}
-        self._failures |= failures
+        self._failures.record(failures, is_complete=update.is_complete)
         await self._data_plane.apply_routes(update)
         self._gateway.record_update()
         self._is_rebuilding = False
@@ -394,7 +383,7 @@ class OverlaySync:
         can clear.
         """
         await self._acknowledger.reset()
-        inbox = _UpdateInbox()
+        inbox = UpdateInbox()
         receiver = asyncio.ensure_future(inbox.receive(dispatcher.overlays(session_id)))
         resync: asyncio.Future[None] | None = None
         try:
@@ -416,7 +405,7 @@ class OverlaySync:
                 background_task.cancel()
             await asyncio.gather(*background_tasks, return_exceptions=True)
 
-    async def _close_later(self, inbox: _UpdateInbox, after_s: float) -> None:
+    async def _close_later(self, inbox: UpdateInbox, after_s: float) -> None:
         await self._clock.sleep(after_s)
         inbox.close()
 
@@ -481,34 +470,3 @@ class OverlaySync:
                     self._pending_removal.discard(network_id)
             except SkepError as error:
                 log.warning("overlay.not_dropped", network=network_id, error=error.message)
-
-
-class _UpdateInbox:
-    """Buffers updates, coalescing all that arrive while an earlier update is being applied."""
-
-    def __init__(self) -> None:
-        self._pending: OverlayUpdate | None = None
-        self._is_closed = False
-        self._changed = Notifier()
-
-    async def receive(self, updates: AsyncIterator[OverlayUpdate]) -> None:
-        """Receive updates until the stream ends; its errors propagate."""
-        try:
-            async for update in updates:
-                pending = self._pending
-                self._pending = update if pending is None else merge_updates(pending, update)
-                self._changed.notify()
-        finally:
-            self.close()
-
-    def close(self) -> None:
-        """Stop waiting for updates."""
-        self._is_closed = True
-        self._changed.notify()
-
-    async def next(self) -> OverlayUpdate | None:
-        """Wait for the next update; return None once the inbox is closed and empty."""
-        while self._pending is None and not self._is_closed:
-            await self._changed.wait()
-        update, self._pending = self._pending, None
-        return update
