@@ -104,10 +104,14 @@ class GatewayMonitor:
             await self._may_have_gateway.wait()
             await self._clock.sleep(_REPAIR_INTERVAL_S)
             self._may_have_gateway.clear()
-            # The gateway notices problems while it makes a report, also one that is not sent.
-            if await self._data_plane.gateway_report() is not None:
+            try:
+                # The gateway notices problems while it makes a report, also one that is not sent.
+                if await self._data_plane.gateway_report() is not None:
+                    self._may_have_gateway.set()
+                    await self._data_plane.repair_gateway()
+            except SkepError as error:
+                log.warning("gateway.not_repaired", error=error.message)
                 self._may_have_gateway.set()
-                await self._data_plane.repair_gateway()
 
 
 async def _send_report(

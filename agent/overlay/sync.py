@@ -12,6 +12,7 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager
+from itertools import cycle
 from typing import Any
 
 import structlog
@@ -287,8 +288,13 @@ class OverlaySync:
             known_ids = self._data_plane.network_ids()
             networks = tuple(saved for saved in update.networks if saved.network_id in known_ids)
             update = replace(update, networks=networks)
-            await self.apply_update(add_certificates(update, self._data_plane.list_certificates))
-            log.info("overlay.restored", networks=len(networks))
+            update = add_certificates(update, self._data_plane.list_certificates)
+            try:
+                await self.apply_update(update)
+            except SkepError as error:  # the managers' first update repeats all of it
+                log.warning("overlay.not_restored", error=error.message)
+            else:
+                log.info("overlay.restored", networks=len(networks))
 
     async def run(self) -> None:
         """Delete outdated flows and repair the gateway, with or without a session."""
@@ -438,12 +444,13 @@ class OverlaySync:
         self._changed.notify()
 
     async def _age_flows(self) -> None:
-        while True:
-            for _ in range(_POLLS_PER_FLOW_AGING):
-                await self._clock.sleep(_FLOW_POLL_S)
-                await self._data_plane.delete_unanswered_flows()
+        polls = [self._data_plane.delete_unanswered_flows] * _POLLS_PER_FLOW_AGING
+        for delete_flows in cycle([*polls, self._data_plane.age_flows]):
             await self._clock.sleep(_FLOW_POLL_S)
-            await self._data_plane.age_flows()
+            try:
+                await delete_flows()
+            except SkepError as error:
+                log.warning("overlay.flows_not_deleted", error=error.message)
 
     async def _watch_keys(self, dispatcher: DispatcherClient, session_id: str) -> None:
         while True:

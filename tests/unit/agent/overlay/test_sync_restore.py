@@ -11,6 +11,7 @@ from agent.adapters.overlay_journal import FILE, OverlayJournal
 from agent.core.overlay_state import AppliedUpdates
 from agent.core.overlay_updates import merge_updates
 from agent.overlay.sync import OverlaySync
+from api.errors import Internal
 from api.types.gateway import GatewayReport, HostCertificate, HostRule, HttpRoute
 from api.types.overlay import (
     Member,
@@ -176,6 +177,41 @@ async def test_gateway_is_repaired_without_a_session(tmp_path):
 
     await until(lambda: harness.clock.advance(1) or harness.plane.repairs > 1)
     await cancel(running)
+
+
+@pytest.mark.parametrize(
+    "method", ["delete_unanswered_flows", "age_flows", "gateway_report", "repair_gateway"]
+)
+async def test_failed_upkeep_is_repeated_and_does_not_end_the_node(tmp_path, method):
+    harness, calls = start_daemon(tmp_path), []
+    harness.plane.report = GatewayReport(problem="port 80")
+
+    async def fail():
+        calls.append(method)
+        raise Internal("no room in the kernel")
+
+    setattr(harness.plane, method, fail)
+    running = asyncio.create_task(harness.overlays.run())
+    await harness.overlays.apply_update(FIRST)
+
+    await until(lambda: harness.clock.advance(2) or len(calls) > 1 or running.done())
+
+    assert not running.done()
+    await cancel(running)
+
+
+async def test_state_that_cannot_be_restored_is_left_to_the_managers(tmp_path):
+    await run_first_daemon(tmp_path)
+    harness = start_daemon(tmp_path)
+
+    async def fail(_update):
+        raise Internal("no room in the kernel")
+
+    harness.plane.apply_routes = fail
+
+    await harness.overlays.restore()
+
+    assert [update.network_id for update in harness.plane.applied] == ["a"]
 
 
 @pytest.mark.parametrize(("heartbeat_s", "calls"), [(1, 1), (5, 3), (3600, 12)])
