@@ -51,17 +51,17 @@ class HostNetworkRecords:
         self._node_blocks = None
 
     def note_changes(self, events: Iterable[StoreEvent]) -> bool:
-        """Return whether these changes may have changed `node_blocks`."""
+        """Return whether these changes have changed `node_blocks`."""
         for event in events:
             if isinstance(node := event.object, Node):
                 old = event.old if isinstance(event.old, Node) else None
                 is_removed = event.action is Action.REMOVE
-                if self._changes_blocks(node if is_removed else old, None if is_removed else node):
-                    self.forget_blocks()
-                    return True
+                if self._may_change(node if is_removed else old, None if is_removed else node):
+                    before, self._node_blocks = self._node_blocks, None
+                    return self.node_blocks != before
         return False
 
-    def _changes_blocks(self, old: Node | None, new: Node | None) -> bool:
+    def _may_change(self, old: Node | None, new: Node | None) -> bool:
         before, after = (() if node is None else list_node_addresses(node) for node in (old, new))
         if before == after:
             return False

@@ -9,11 +9,13 @@ from msgspec.structs import replace
 from api.types.host_networks import HostNetworks
 from api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
 from manager.cluster.networks.create import create_network
+from manager.core.store.tables import NODES
+from manager.core.store.watch import WatchFilter
 from manager.loops.host_networks import HostNetworkRecords
 from manager.overview.core.networks import check_subnets
 from process.tasks import cancel
 from tests.fakes.clock import FakeClock
-from tests.fakes.small_cluster import SmallCluster, until, worker_node
+from tests.fakes.small_cluster import SmallCluster, small_cluster, until, worker_node
 from tests.unit.manager.loops.test_agent_sessions import ARRIVAL, session_harness
 
 NETWORKS = HostNetworks(subnets=("10.0.0.0/16",))
@@ -65,6 +67,20 @@ async def test_sessions_name_the_blocks_of_the_nodes() -> None:
 
         await sessions.register("w1", replace(ARRIVAL, address="172.19.4.2"))
         await until(lambda: "172.18.4.0/24" not in list_blocks())
+
+
+async def test_removed_node_wakes_all_sessions_only_if_its_block_is_gone() -> None:
+    async with small_cluster(workers=2) as cluster:
+        store, records = cluster.store, HostNetworkRecords(cluster.store, FakeClock())
+        assert records.node_blocks == ("10.0.0.0/23",)
+        results = []
+
+        with store.watch(WatchFilter(NODES)) as changes:
+            for node_id in ("w1", "w2"):
+                await store.update(lambda tx, node_id=node_id: tx.nodes.remove(node_id))
+                results.append(records.note_changes(await anext(changes)))
+
+        assert (results, records.node_blocks) == ([False, True], ("10.0.0.0/24",))
 
 
 async def test_narrowest_link_is_shared_while_its_node_has_a_session() -> None:
