@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
@@ -17,6 +18,7 @@ from manager.store.replicated_store import ReplicatedStore
 
 _PROBE_INTERVAL_S: Final = 1.0
 _MAX_CONCURRENT_PROBES: Final = 100
+_VERSION_CHECK_INTERVAL_S: Final = 5.0  # the check visits all nodes
 
 
 class AbsentNodes:
@@ -45,14 +47,16 @@ class AbsentNodes:
         self._probed_s: dict[str, float] = {}
         self._probing_ids: set[str] = set()
         self._has_older_nodes = False
+        self._next_version_check_s = -math.inf
 
     def follow(self, since_by_node: Mapping[str, float], group: asyncio.TaskGroup) -> None:
         """Start the probes that are due for these nodes, and forget all other nodes."""
         for node_id in self._absences.keys() - since_by_node.keys():
             self.forget(node_id)
-        if since_by_node:
-            self._has_older_nodes = has_nodes_without_probes(self._store.view())
         now_s = self._now_s()
+        if since_by_node and now_s >= self._next_version_check_s:
+            self._next_version_check_s = now_s + _VERSION_CHECK_INTERVAL_S
+            self._has_older_nodes = has_nodes_without_probes(self._store.view())
         for node_id, since_s in since_by_node.items():
             self._absences.setdefault(node_id, Absence(since_s))
             self._probed_s.setdefault(node_id, now_s - _PROBE_INTERVAL_S)

@@ -93,10 +93,10 @@ def _iter_peers(view: View, node_id: str) -> Iterator[Node]:
         for network in task.networks
         if network.addresses
     }
-    for node in view.nodes.scan() if network_ids else ():
-        own_ids = (own.network_id for own in (*node.networks, *node.gateway_networks))
-        if node.id != node_id and _may_report(node) and not network_ids.isdisjoint(own_ids):
-            yield node
+    for network_id in network_ids:
+        for node in map(view.nodes.require, view.nodes.list_ids(network=network_id)):
+            if node.id != node_id and _may_report(node):
+                yield node
     for network_id in network_ids:
         for task in map(view.tasks.require, view.tasks.list_ids(network=network_id)):
             other = view.nodes.get(task.node_id) if task.node_id != node_id else None

@@ -210,6 +210,10 @@ def _endpoints_of_service(service: Service) -> list[str]:
     return list_endpoint_keys(specs, service.endpoint.Ports)
 
 
+def _networks_of_node(node: Node) -> Sequence[str]:
+    return [*{network.network_id for network in (*node.networks, *node.gateway_networks)}]
+
+
 def _networks_of_task(task: Task) -> Sequence[str]:
     """Return the cluster networks of a task; node-local networks need no index."""
     if not task.networks:
@@ -311,6 +315,7 @@ NODES: Table[Node] = Table(
         "wanted_role": TableIndex(lambda node: (node.spec.Role,), ("spec",)),
         "request": TableIndex(_certificate_request, ("certificate",)),
         "membership": TableIndex(lambda node: ("manager",) if node.manager else (), ("manager",)),
+        "network": TableIndex(_networks_of_node, ("networks", "gateway_networks")),
     },
     interners={"description": intern_description},
     not_found_error=NoSuchNode,
