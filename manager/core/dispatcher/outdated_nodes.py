@@ -16,6 +16,7 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.immediate import is_immediate
 from manager.core.orchestrator.view import is_refused_by_scheduler, may_get_traffic
 from manager.core.store.query import View
+from manager.core.store.tables import TASKS
 
 LINGER_S: Final = 60.0
 """For so long after a node has become outdated, replaced tasks keep running for it."""
@@ -52,7 +53,14 @@ def may_linger(view: View, task: Task, now_ns: int) -> bool:
     drain = node.drain
     if drain is not None and not drain.ended_ns and 0 < drain.deadline_ns <= now_ns:
         return False
-    tasks = view.tasks.by(service=service.id)
+    memo = view.get_memo(TASKS, service.id)  # each of the service's stopping tasks asks
+    if "allows_lingering" not in memo:
+        memo["allows_lingering"] = _allows_lingering(view.tasks.by(service=service.id))
+    return bool(memo["allows_lingering"])
+
+
+def _allows_lingering(tasks: list[Task]) -> bool:
+    """Return whether a service still wants tasks, and none of them waits for another's stop."""
     wanted = [other for other in tasks if other.desired_state <= TaskState.RUNNING]
     return bool(wanted) and not any(
         other.desired_state < TaskState.RUNNING or is_refused_by_scheduler(other)

@@ -42,11 +42,12 @@ from manager.core.dispatcher.node_status import (
     mark_unknown,
     mark_unreachable,
 )
-from manager.core.dispatcher.outdated_nodes import LINGER_S
+from manager.core.dispatcher.outdated_nodes import LINGER_S, may_linger
 from manager.core.dispatcher.reachability import is_within_reach
 from manager.core.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.core.objects.network import Network
 from manager.core.objects.task import Task
+from manager.core.store.query import Rows
 from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.overlays import OverlayLoop
 from process.bursts import BurstCoalescer
@@ -461,6 +462,19 @@ async def test_task_lingers_for_an_absent_node_on_its_network(ending: str) -> No
 
         assert cluster.clock.now_s() - started_s < 5
         assert not await harness.loop.linger(task.id, 0)
+
+
+async def test_stopping_tasks_share_one_visit_of_their_services_tasks(monkeypatch) -> None:
+    """Each of them asks every few seconds, so the cost would be the square of their number."""
+    async with overlay_harness() as harness:
+        await run_client_on_w2(harness)
+        task = await scale_down_beside_absent_node(harness, 2, 1)
+        view, now_ns = harness.cluster.store.view(), harness.cluster.store.now_ns()
+        assert may_linger(view, task, now_ns)
+
+        with monkeypatch.context() as patch:
+            patch.delattr(Rows, "by")
+            assert may_linger(view, task, now_ns)
 
 
 async def test_last_task_of_a_service_does_not_linger() -> None:
