@@ -16,7 +16,7 @@ async def is_host_up(address: str) -> bool:
             _, writer = await asyncio.open_connection(address, _PORT)
     except ConnectionRefusedError:
         return True
-    except (OSError, TimeoutError):
+    except (OSError, TimeoutError, ValueError):  # the node may have reported an invalid name
         return False
     writer.close()
     return True
