@@ -273,7 +273,7 @@ def test_tasks_of_a_down_node_are_rescheduled_and_stopped_when_it_returns(
 
 
 def test_daemon_crash_on_a_live_machine_replaces_no_task(swarm: Cluster) -> None:
-    """Refused connections show that the machine is alive, and so are its containers."""
+    """The node is only disconnected meanwhile, and its containers run on."""
     manager, worker = swarm[0], swarm[1]
     create_service(manager, "web", "--replicas", "3", *SLEEP)
     before = {task["ID"] for task in wait_for_tasks(manager, "web", 3)}
@@ -281,8 +281,7 @@ def test_daemon_crash_on_a_live_machine_replaces_no_task(swarm: Cluster) -> None
     worker.crash()
 
     try:
-        log_event = "session.machine_answers"
-        wait_until(lambda: log_event in manager.log.read_text(), "the machine to be found alive")
+        wait_for_node_state(manager, worker, "Disconnected")
     finally:
         worker.start()
     wait_for_node_state(manager, worker, "Ready")
