@@ -134,6 +134,12 @@ HTTP_RETRIES: Final = BehaviorChange(
     "is sent once more, to another task",
     level=CompatibilityLevel.V0_4,
 )
+ABSENT_DAEMON_UPDATES: Final = BehaviorChange(
+    "an update while a node's daemon is away, if a task with data there shares a network with it",
+    "replaces the tasks, although that task cannot answer the new ones",
+    "waits for the node, and the old tasks keep running",
+    level=CompatibilityLevel.V0_4,
+)
 JOINS_BEHIND_NAT: Final = BehaviorChange(
     "a join from behind NAT without `--advertise-addr`",
     "succeeds, although overlay networks do not reach the node",

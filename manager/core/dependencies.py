@@ -18,6 +18,7 @@ from manager.core.cron_schedule import LABEL as SCHEDULE_LABEL
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
+from manager.core.orchestrator.anchors import describe_awaited_node
 from manager.core.releases import has_started
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
@@ -153,9 +154,12 @@ def describe_unmet_dependencies(view: View | Transaction, service: Service) -> s
     """Describe the dependencies that a service's new tasks wait for; "" if there are none.
 
     Dependencies order deploys and updates. A release that has run never waits for them again.
+    Any update also waits for a node whose tasks could not answer new ones.
     """
     unmet = describe_unmet_conditions(view, service)
-    return "" if not unmet or has_started(view, service) else unmet
+    if unmet and not has_started(view, service):
+        return unmet
+    return describe_awaited_node(view, service)
 
 
 def describe_unmet_conditions(view: View | Transaction, service: Service) -> str:

@@ -272,7 +272,8 @@ class OrchestrateLoop:
         is_replacing = any(
             t.replaced_task_id for t, _ in nodes if t.desired_state is TaskState.READY
         )
-        if is_stranded or is_replacing or view.should_rebalance or is_global(service):
+        is_waiting = is_stranded or is_replacing or view.unmet_dependencies
+        if is_waiting or view.should_rebalance or is_global(service):
             self._node_dependent_ids.add(service.id)
         if any(is_moving_tasks(node) for _, node in nodes):
             self._drained_ids.add(service.id)

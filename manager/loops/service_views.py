@@ -18,7 +18,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.rollout import RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.anchors import find_anchors
+from manager.core.orchestrator.anchors import describe_awaited_node, find_anchors
 from manager.core.orchestrator.blocked_update import explain_blocked_update
 from manager.core.orchestrator.draft import slot_order
 from manager.core.orchestrator.immediate import is_rushed
@@ -62,6 +62,7 @@ def build_service_view(
         nodes = {node.id: node for node in restrict_nodes(view, service, nodes.values())}
     has_dependencies = DEPENDS_ON_LABEL in service.spec.Labels and not service.is_removed
     unmet = describe_unmet_conditions(view, service) if has_dependencies else ""
+    is_held = bool(unmet) and not has_started(view, service)
     is_of_new_stack = has_new_defaults(view, service.spec)
     is_guarded = is_of_new_stack or is_rushed(service)
     ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
@@ -72,7 +73,7 @@ def build_service_view(
         log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
         history_limit=get_history_limit(view),
         should_rebalance=is_rebalanced,
-        unmet_dependencies="" if not unmet or has_started(view, service) else unmet,
+        unmet_dependencies=unmet if is_held else describe_awaited_node(view, service),
         held_versions=list_unstarted_versions(view, service) if unmet else frozenset(),
         started_release=find_unrecorded_release(view, service) if has_dependencies else "",
         rollout=rollout,

@@ -50,6 +50,7 @@ class Leader(SmallCluster):
     def __init__(self, clock: VirtualLoop) -> None:
         super().__init__()
         self.clock = clock
+        self.do_hosts_answer = False  # whether a node that is cut off has lost only its daemon
         self.store = ReplicatedStore(clock.now_ns)
         self.log = SlowLog(self.store.apply)
         self.env = replace(self.env, store=self.store)
@@ -63,7 +64,7 @@ class Leader(SmallCluster):
     def lead(self) -> None:
         """Start the loops."""
         store, clock = self.store, self.clock
-        self.sessions = AgentSessions("m1", store, clock)
+        self.sessions = AgentSessions("m1", store, clock, is_host_up=self._is_host_up)
         self.dispatch = DispatchLoop(store, clock, self.sessions)
         self.overlays = OverlayLoop(store, clock, self.sessions)
         self.reports = GatewayReports()
@@ -97,6 +98,9 @@ class Leader(SmallCluster):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._tasks = []
+
+    async def _is_host_up(self, _address: str) -> bool:
+        return self.do_hosts_answer
 
     def take_snapshot(self) -> None:
         """Compact the log, so that a successor starts from a snapshot."""

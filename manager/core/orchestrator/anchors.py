@@ -3,20 +3,28 @@
 Without its daemon, a node learns no new addresses, so its containers cannot answer a replacement on
 another node. An *anchor* is a task that has its data there, or fits no other node. The tasks that
 share a network with it, directly or through one another, are not replaced while the node serves.
+Updates of the other services on that network wait for the same reason.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
+from api.compatibility import ABSENT_DAEMON_UPDATES
+from api.types.nodes import NodeAvailability
 from api.types.tasks import TaskState
 from manager.claims.core.homes import has_claims
 from manager.claims.core.labels import is_stateful
+from manager.core.compatibility import is_withheld
+from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.view import is_down_but_serving, is_temporarily_down
+from manager.core.orchestrator.dirty import needs_update
+from manager.core.orchestrator.immediate import is_rushed
+from manager.core.orchestrator.view import is_down_but_serving, is_temporarily_down, may_get_traffic
 from manager.core.scheduler.pipeline import fits_any
 from manager.core.scheduler.requirements import list_cluster_mounts
 from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
 from manager.drain.core.lifecycle import is_healthy
 
 
@@ -29,12 +37,47 @@ def find_anchors(view: View, tasks: Iterable[Task]) -> dict[str, Task]:
     return anchors
 
 
+def describe_awaited_node(view: View | Transaction, service: Service) -> str:
+    """Describe the node that a service's update waits for; "" if there is none."""
+    if service.job is not None or is_rushed(service):
+        return ""
+    network_ids = {network.Target for network in service.spec.TaskTemplate.Networks}
+    for node in view.nodes.by(session="lost") if network_ids else ():
+        if not may_get_traffic(node) or node.spec.Availability == NodeAvailability.DRAIN:
+            continue
+        for task in _list_serving_tasks(view, node.id):
+            is_peer = network_ids & _list_private_networks(view, task)
+            if not is_peer or task.service_id == service.id or not _cannot_leave(view, task):
+                continue
+            if is_withheld(view, ABSENT_DAEMON_UPDATES) or not _has_old_tasks(view, service):
+                return ""
+            return (
+                f"{node.display_name} to reconnect, since {task.service_name}.{task.slot} there "
+                "cannot answer new tasks until then"
+            )
+    return ""
+
+
+def _has_old_tasks(view: View | Transaction, service: Service) -> bool:
+    """Return whether a service has serving tasks that an update would replace."""
+    tasks = ((task, view.nodes.get(task.node_id)) for task in view.tasks.by(service=service.id))
+    return any(
+        _is_serving(task) and may_get_traffic(node) and needs_update(service, task, node)
+        for task, node in tasks
+    )
+
+
+def _list_serving_tasks(view: View | Transaction, node_id: str) -> list[Task]:
+    tasks = sorted(view.tasks.by(node=node_id), key=lambda task: task.id)
+    return [task for task in tasks if task.slot and _is_serving(task)]
+
+
+def _is_serving(task: Task) -> bool:
+    return task.desired_state is TaskState.RUNNING and is_healthy(task)
+
+
 def _find_anchors_on_node(view: View, node_id: str) -> dict[str, Task]:
-    tasks = [
-        task
-        for task in sorted(view.tasks.by(node=node_id), key=lambda task: task.id)
-        if task.slot and task.desired_state is TaskState.RUNNING and is_healthy(task)
-    ]
+    tasks = _list_serving_tasks(view, node_id)
     networks = {task.id: _list_private_networks(view, task) for task in tasks}
     pending = [(task, task) for task in tasks if networks[task.id] and _cannot_leave(view, task)]
     seen_ids = {task.id for task, _ in pending}
@@ -49,13 +92,13 @@ def _find_anchors_on_node(view: View, node_id: str) -> dict[str, Task]:
     return anchors
 
 
-def _list_private_networks(view: View, task: Task) -> set[str]:
+def _list_private_networks(view: View | Transaction, task: Task) -> set[str]:
     """Return the overlay networks on which other tasks can call a task."""
     networks = (view.networks.get(own.network_id) for own in task.networks if own.addresses)
     return {network.id for network in networks if network and not network.spec.Ingress}
 
 
-def _cannot_leave(view: View, task: Task) -> bool:
+def _cannot_leave(view: View | Transaction, task: Task) -> bool:
     service = view.services.get(task.service_id)
     if service is not None and (is_stateful(service.spec) or has_claims(view, service)):
         return True

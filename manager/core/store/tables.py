@@ -27,6 +27,7 @@ from api.cluster_errors import (
     ServiceExists,
 )
 from api.errors import NoSuchNetwork, NotFound
+from api.types.nodes import NodeState
 from api.types.services import ServiceSpec
 from manager.core.allocator.node_local import NODE_LOCAL_NETWORKS
 from manager.core.endpoint_keys import list_endpoint_keys
@@ -210,6 +211,12 @@ def _endpoints_of_service(service: Service) -> list[str]:
     return list_endpoint_keys(specs, service.endpoint.Ports)
 
 
+def _lost_session(node: Node) -> tuple[str, ...]:
+    """Mark the nodes that may serve without a session. A new leader's unknown nodes return soon."""
+    is_lost = node.status.State == NodeState.DISCONNECTED or node.is_serving
+    return ("lost",) if is_lost else ()
+
+
 def _networks_of_node(node: Node) -> Sequence[str]:
     return [*{network.network_id for network in (*node.networks, *node.gateway_networks)}]
 
@@ -316,6 +323,7 @@ NODES: Table[Node] = Table(
         "request": TableIndex(_certificate_request, ("certificate",)),
         "membership": TableIndex(lambda node: ("manager",) if node.manager else (), ("manager",)),
         "network": TableIndex(_networks_of_node, ("networks", "gateway_networks")),
+        "session": TableIndex(_lost_session, ("status", "is_serving")),
     },
     interners={"description": intern_description},
     not_found_error=NoSuchNode,

@@ -130,3 +130,29 @@ def test_client_of_a_stateful_task_keeps_reaching_it(swarm: Cluster) -> None:
         wait_for_node_state(manager, absent, "Ready")
 
     assert [task["ID"] for task in tasks(manager, "web")] == [before[1]]
+
+
+def test_update_waits_until_the_database_can_answer_its_new_task(swarm: Cluster) -> None:
+    manager = leader_of(swarm)
+    absent = next(host for host in swarm if host is not manager)
+    create_network(manager, "data")
+    with only_on(swarm, absent):
+        create_service(manager, "db", *_STATEFUL, "--network", "data", *HOSTNAME_SERVER)
+        wait_for_tasks(manager, "db", 1)
+    (vip,) = manager.get("/services/db")["Endpoint"]["VirtualIPs"]
+    backend = ("--env", f"DB={vip['Addr'].partition('/')[0]}", "--network", "data")
+    place = ("--constraint", f"node.hostname=={manager.hostname}", "--update-order=start-first")
+    create_service(manager, "web", *backend, *place, "-p", "8080:80", *_FRONTEND)
+    (old,) = wait_for_tasks(manager, "web", 1)
+
+    with no_request_fails(swarm, 8080):
+        absent.crash()
+        wait_for_node_state(manager, absent, "Down")
+        manager.docker("service", "update", "--detach", "--force", "web")
+        message = f"waits for {absent.hostname} to reconnect, since db.1 there"
+        wait_until(lambda: message in manager.skep("status", check=False), "the update to wait")
+        assert [task["ID"] for task in running_tasks(manager, "web")] == [old["ID"]]
+    absent.start()
+
+    wait_until(lambda: tasks(manager, "web")[-1]["Status"]["State"] == "shutdown", "the update", 40)
+    wait_until(lambda: bool(try_http_get(host_netns(manager), manager.address, 8080)), "an answer")
