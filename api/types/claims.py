@@ -26,6 +26,9 @@ VOLUME_LABEL: Final = "skep.volume"
 CLAIM_LABEL: Final = "skep.claim"
 """A label of volumes: the name of the volume's claim. `docker volume prune` keeps the volume."""
 
+WARNING_HEADER: Final = "Skep-Warning"
+"""A header of the empty response to a move or a release: percent-encoded, one warning a line."""
+
 
 class VolumeUse(StrEnum):
     """How a volume differs from the usual one, which has a home and one writer for each slot."""
@@ -47,7 +50,7 @@ class ClaimState(StrEnum):
 
 
 class ClaimStatus(Struct, frozen=True, kw_only=True):
-    """A claim. `Reason` says why its tasks do not run.
+    """A claim. `Reason` says why its tasks do not run, or that they run on a down node.
 
     Name: `<service>.<slot>` for a stateful slot, a volume's name, or `<stack>:<path>` for a folder.
     Service: for a volume or folder, the first service that mounted it. Slot is 0 if all slots do.

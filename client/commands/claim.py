@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import argparse
+from urllib.parse import unquote
 
-from api.types.claims import ClaimStatus
+from api.types.claims import WARNING_HEADER, ClaimStatus
 from client.command import Command
-from client.connection.api_client import api_path, connect
+from client.connection.api_client import ApiClient, api_path, connect
 from client.exit_codes import ExitCode
 from client.output.formats import add_format_flags, print_listing
-from client.output.terminal import print_lines
+from client.output.terminal import print_lines, print_warnings
 
 _HEADINGS = ("NAME", "NODE", "VOLUMES", "STATE")
 _CLAIM_HELP = "a name from `skep claim ls`, or SERVICE.SLOT for all data of a slot"
@@ -56,7 +57,7 @@ def _add_move_arguments(parser: argparse.ArgumentParser) -> None:
 def _move(args: argparse.Namespace) -> int:
     api = connect(args)
     for name in args.claims:
-        api.call("POST", api_path("cluster", "claims", name, "move"), query={"node": args.node})
+        _change(api, "POST", api_path("cluster", "claims", name, "move"), node=args.node)
         print_lines([name])
     return ExitCode.OK
 
@@ -68,9 +69,15 @@ def _add_release_arguments(parser: argparse.ArgumentParser) -> None:
 def _release(args: argparse.Namespace) -> int:
     api = connect(args)
     for name in args.claims:
-        api.call("DELETE", api_path("cluster", "claims", name))
+        _change(api, "DELETE", api_path("cluster", "claims", name))
         print_lines([name])
     return ExitCode.OK
+
+
+def _change(api: ApiClient, method: str, path: str, **query: str) -> None:
+    with api.open(method, path, query=query) as response:
+        response.read()
+        print_warnings(unquote(response.getheader(WARNING_HEADER, "")).splitlines())
 
 
 LS = Command(

@@ -20,6 +20,7 @@ from manager.claims.core.homes import (
 )
 from manager.claims.core.labels import is_stateful
 from manager.claims.core.placement import get_hostname
+from manager.claims.core.serving import describe_serving, find_serving_task
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.dispatcher.network_members import is_member
@@ -65,21 +66,25 @@ def list_claims(env: ClusterEnv) -> list[ClaimStatus]:
     return [render_claim(view, claim) for claim in claims]
 
 
-async def move_claim(env: ClusterEnv, name: str, node_ref: str) -> None:
+async def move_claim(env: ClusterEnv, name: str, node_ref: str) -> list[str]:
     """Bind a slot or a volume to another node. Tasks start there only if it has their volumes.
 
+    Returns warnings.
     Errors:  NoSuchClaim, ClaimInUse, NoSuchNode, AmbiguousRef.
     """
 
-    def change(tx: Transaction) -> None:
+    def change(tx: Transaction) -> list[str]:
         claims = _resolve_or_claim(tx, name)
-        move_claims(tx, claims, resolve(NODES, tx.nodes, node_ref))
+        return move_claims(tx, claims, resolve(NODES, tx.nodes, node_ref))
 
-    await env.store.update(change)
+    return await env.store.update(change)
 
 
-def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> None:
-    """Move claims, with the others that hold the same volumes. Errors: ClaimInUse."""
+def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> list[str]:
+    """Move claims, with the others that hold the same volumes, and return warnings.
+
+    Errors:  ClaimInUse.
+    """
     # An earlier argument of the same command may have taken a claim along.
     moved = {claim.id: claim for claim in claims if claim.node_id != node.id}
     for claim in (queue := [*moved.values()]):
@@ -90,28 +95,29 @@ def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> None:
             )
             if other.node_id == claim.node_id and other.id not in moved and not is_sibling:
                 queue.append(moved.setdefault(other.id, other))
-    for claim in moved.values():
-        _vacate(tx, claim)
+    warnings = [warning for claim in moved.values() for warning in _vacate(tx, claim)]
     for claim in moved.values():
         tx.claims.update(replace(claim, node_id=node.id, hostname=node.description.Hostname))
+    return warnings
 
 
-async def release_claim(env: ClusterEnv, name: str) -> None:
+async def release_claim(env: ClusterEnv, name: str) -> list[str]:
     """Let the tasks of a claim start on any node, with new volumes. No volume is deleted.
 
+    Returns warnings.
     Errors:  NoSuchClaim, ClaimInUse.
     """
 
-    def change(tx: Transaction) -> None:
+    def change(tx: Transaction) -> list[str]:
         claims = _resolve_or_claim(tx, name)
-        for claim in claims:
-            _vacate(tx, claim)
+        warnings = [warning for claim in claims for warning in _vacate(tx, claim)]
         for claim in claims:
             tx.claims.remove(claim.id)
         for claim in claims:
             _record_release(tx, claim)
+        return warnings
 
-    await env.store.update(change)
+    return await env.store.update(change)
 
 
 def resolve_claims(state: State, name: str) -> list[Claim]:
@@ -219,6 +225,8 @@ def _describe_source(view: View, claim: Claim) -> tuple[ClaimState, str]:
 
 def _describe_tasks(view: View, tasks: list[Task]) -> tuple[ClaimState, str]:
     tasks = sorted(tasks, key=lambda task: -task.meta.created_ns)
+    if serving := find_serving_task(view, tasks):
+        return ClaimState.RUNNING, f"its node is down, {describe_serving(serving)}"
     if tasks and tasks[0].status.State is TaskState.RUNNING:
         if is_up(view.nodes.get(tasks[0].node_id)):
             return ClaimState.RUNNING, ""
@@ -228,8 +236,8 @@ def _describe_tasks(view: View, tasks: list[Task]) -> tuple[ClaimState, str]:
     return ClaimState.WAITING, next(errors, "its task is not running yet")
 
 
-def _vacate(tx: Transaction, claim: Claim) -> None:
-    """Shut down the tasks that a claim has placed. Errors: ClaimInUse.
+def _vacate(tx: Transaction, claim: Claim) -> list[str]:
+    """Shut down the tasks that a claim has placed, and return warnings. Errors: ClaimInUse.
 
     Otherwise a task on a down node would continue there later, without its claim.
     """
@@ -239,12 +247,22 @@ def _vacate(tx: Transaction, claim: Claim) -> None:
         for task in tx.tasks.by(one_off=service.id)
         if _follows(tx, task, claim)
     )
+    stopped = []
     for task in filter(is_member, [*_list_tasks(tx, claim), *one_offs]):
         if has_container(task) and not _has_mounted(tx, task, claim):
             continue
         if has_container(task) and is_up(tx.nodes.get(task.node_id)):
             raise ClaimInUse(claim)
         apply_action(tx, SetDesiredState(task.id, TaskState.SHUTDOWN))
+        stopped.append(task)
+    if (serving := find_serving_task(tx, stopped)) is None:
+        return []
+    hostname = get_hostname(tx, claim)
+    return [
+        f"{serving.slot_name} still serves with its data on {hostname}, which has only lost its "
+        f"daemon or its link to the managers: the task now loses its traffic, and all that it has "
+        f"written stays on {hostname}"
+    ]
 
 
 def _has_mounted(state: State, task: Task, claim: Claim) -> bool:

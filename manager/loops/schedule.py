@@ -108,6 +108,8 @@ class ScheduleLoop:
         """Update the scheduler's cache of nodes and tasks."""
         is_deleted = event.action is Action.REMOVE
         self._may_have_stale_pins |= bool(self._pins) and _may_move_pins(event)
+        if self._pins and _may_change_serving(self._store.view(), event):
+            self._retry_pinned_tasks()
         match event.object:
             case Task() as task:
                 if is_deleted:
@@ -213,12 +215,16 @@ class ScheduleLoop:
                 log.error("scheduler.failed", service_id=service_id, exc_info=error)
         return decisions
 
+    def _retry_pinned_tasks(self) -> None:
+        self._pins.update((id_, NO_NODE) for id_, node_id in [*self._pins.items()] if node_id)
+        self._may_have_stale_pins |= bool(self._pins)
+
     def _note_claim(self, claim: Claim) -> None:
         """Have all pinned tasks tried again, since their reasons name claims.
 
         A slot without mounts gets its first pin here, if its image has volumes.
         """
-        self._pins.update((id_, NO_NODE) for id_, node_id in [*self._pins.items()] if node_id)
+        self._retry_pinned_tasks()
         view = self._store.view()
         service = view.services.find(name=claim.service_name) if claim.slot else None
         for task in view.tasks.by(slot=slot_key(service.id, claim.slot)) if service else ():
@@ -245,6 +251,15 @@ def _may_move_pins(event: StoreEvent) -> bool:
     if isinstance(event.object, Task):
         return event.action is Action.REMOVE or event.object.status.State > TaskState.RUNNING
     return True
+
+
+def _may_change_serving(view: View, event: StoreEvent) -> bool:
+    """Return whether an event can change if a down node's task serves, which reasons mention."""
+    if isinstance(event.object, Task):
+        node = view.nodes.get(event.object.node_id)
+        return node is not None and node.is_serving
+    old, new = event.old, event.object
+    return isinstance(old, Node) and isinstance(new, Node) and old.is_serving != new.is_serving
 
 
 def create_scheduler(get_view: Callable[[], View]) -> Scheduler:

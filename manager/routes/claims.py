@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from fastapi import APIRouter
+from urllib.parse import quote
+
+from fastapi import APIRouter, Response
 
 from api.errors import InvalidArgument
 from api.http.bodies import EmptyResponse, JsonResponse
 from api.http.openapi import describe
-from api.types.claims import ClaimStatus
+from api.types.claims import WARNING_HEADER, ClaimStatus
 from manager.claims.adopt import adopt
 from manager.claims.operations import list_claims, move_claim, release_claim
 from manager.routes.arguments import Query
 from manager.routes.envs import Cluster
 
 router = APIRouter()
+
+_MAX_WARNINGS = 5  # clients limit the length of a header
 
 
 @router.get("/cluster/claims", openapi_extra=describe(list[ClaimStatus]))
@@ -43,16 +47,21 @@ async def post_adopt(env: Cluster, query: Query) -> JsonResponse:
     "/cluster/claims/{name}/move",
     openapi_extra=describe(None, status=204, query={"node": (str, "The node's name or id.")}),
 )
-async def post_move(name: str, env: Cluster, query: Query) -> EmptyResponse:
+async def post_move(name: str, env: Cluster, query: Query) -> Response:
     """Bind a slot or a volume to another node."""
     if not (node := query.text("node")):
         raise InvalidArgument("the parameter node is missing")
-    await move_claim(env, name, node)
-    return EmptyResponse(204)
+    return _respond(await move_claim(env, name, node))
 
 
 @router.delete("/cluster/claims/{name}", openapi_extra=describe(None, status=204))
-async def delete_claim(name: str, env: Cluster) -> EmptyResponse:
+async def delete_claim(name: str, env: Cluster) -> Response:
     """Release a claim, so that its tasks can start on any node."""
-    await release_claim(env, name)
-    return EmptyResponse(204)
+    return _respond(await release_claim(env, name))
+
+
+def _respond(warnings: list[str]) -> Response:
+    if not warnings:
+        return EmptyResponse(204)
+    text = "\n".join(warnings[:_MAX_WARNINGS])
+    return Response(status_code=204, headers={WARNING_HEADER: quote(text)})

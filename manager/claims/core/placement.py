@@ -18,9 +18,11 @@ from manager.claims.core.homes import (
     list_followed_claims,
     list_service_claims,
     list_sharers,
+    list_task_claims,
     may_have_claims,
 )
 from manager.claims.core.mounts import describe_data
+from manager.claims.core.serving import describe_serving, find_serving_task
 from manager.core.dispatcher.network_members import is_member
 from manager.core.dispatcher.node_status import is_disconnected, is_lost
 from manager.core.objects.claim import Claim
@@ -91,6 +93,8 @@ def explain_pending(state: State, task: Task, reason: str) -> str:
     data = describe_data(claim.sources[0]) if claim.source or claim.volumes else "its volume"
     cause = absence or f"cannot take the task: {reason}"
     message = f"waits for {data} on {get_hostname(state, claim)}, which {cause}"
+    if serving := _find_serving_user(state, node, home):
+        return f"{message}, {describe_serving(serving)}"
     claims = home.claims
     if user.has_homes and not all(mount.is_per_slot for mount in user.mounts):
         group_claims = list_group_claims(state, list_sharers(state, user))
@@ -168,6 +172,19 @@ def _describe_claim(claim: Claim) -> str:
 def _get_pending_user(state: State, task: Task) -> VolumeUser | None:
     is_pending = task.status.State is TaskState.PENDING
     return get_task_user(state, task) if is_pending and may_have_claims(state, task) else None
+
+
+def _find_serving_user(state: State, node: Node | None, home: Home) -> Task | None:
+    """Return a task that still serves with a home's data, although its node is down."""
+    if node is None or not node.is_serving:
+        return None
+    claim_ids = {claim.id for claim in home.claims}
+    users = (
+        task
+        for task in sorted(state.tasks.by(node=node.id), key=lambda task: task.slot_name)
+        if is_member(task) and any(claim.id in claim_ids for claim in list_task_claims(state, task))
+    )
+    return find_serving_task(state, users)
 
 
 def _find_former_writer(state: State, task: Task) -> Task | None:

@@ -14,6 +14,7 @@ from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
 from api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, WAITS_FOR_REGISTRY, TaskState
 from manager.claims.core.placement import WAITS_FOR_DATA
+from manager.claims.core.serving import describe_serving, find_serving_task
 from manager.core.completion import has_completed
 from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.dispatcher.node_status import is_disconnected
@@ -113,7 +114,8 @@ def _check_slots(
         if node_ids is None and MAY_EXIT not in service.spec.Labels:
             summaries.put("is_complete", service, value=True)
         return
-    causes = [_find_cause(view, service, tasks, now_ns) for tasks in unfilled]
+    running += sum(find_serving_task(view, tasks) is not None for tasks in unfilled)
+    causes = [_explain_slot(view, service, tasks, now_ns) for tasks in unfilled]
     starting = _Cause("starting", "starting", Level.PROGRESS)
     cause = min(causes, key=lambda cause: _LEVELS.index(cause.level), default=starting)
     # Checked once, and not for each slot, because this visits all tasks of the dependencies.
@@ -190,6 +192,18 @@ def _is_fine(view: View, task: Task, now_ns: int) -> bool:
 
 def _has_done_its_work(view: View, service: Service, task: Task) -> bool:
     return has_completed(task) and not is_ended_server(view, service, task)
+
+
+def _explain_slot(view: View, service: Service, tasks: list[Task], now_ns: int) -> _Cause:
+    """Return why a slot has no task on a node that is up, and whether its old task still serves."""
+    cause = _find_cause(view, service, tasks, now_ns)
+    if (serving := find_serving_task(view, tasks)) is None:
+        return cause
+    name = view.nodes.require(serving.node_id).display_name
+    message = f"{name} is down, {describe_serving(serving)}"
+    if cause.reason in ("volume", "node-down"):
+        return _Cause("node-down", message, Level.WARNING)
+    return replace(cause, message=f"{message}; its replacement: {cause.message}")
 
 
 def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) -> _Cause:
