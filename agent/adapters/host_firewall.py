@@ -7,10 +7,12 @@ import json
 from contextlib import closing, suppress
 from typing import Final
 
-from agent.core.port_drops import Port, find_dropped_ports, select_foreign_chains
+from agent.core.port_drops import PortFlow, find_dropped_flows, select_foreign_chains
+from api.addresses import get_ip_version
 from api.types.gateway import HTTP_PORT, HTTPS_PORT
 from api.types.node_health import NodeProblem
 from engine.adapters.network.nft_context import FirewallFailed, NftContext
+from engine.core.overlay.mesh import Port
 from engine.overlay.state import OverlayState
 
 _MAX_NAMED_PORTS: Final = 5
@@ -18,16 +20,36 @@ _MAX_NAMED_PORTS: Final = 5
 
 async def check_host_firewall(state: OverlayState) -> list[NodeProblem]:
     """Return a warning for each chain that drops ports of the routing mesh or of the gateway."""
+    flows = _list_flows(state)
+    return await asyncio.to_thread(find_closed_ports, flows) if flows else []
+
+
+def _list_flows(state: OverlayState) -> set[PortFlow]:
+    """Return each published port with the ports to which the host translates it for IPv4.
+
+    The gateway's rules come first. The mesh translates to the target port for a local task, and
+    keeps the published port for the ingress sandbox, which stands for the other nodes' tasks.
+    """
     ports = set(state.published_ports)
     for route in state.iter_routes():
         if route.hosts:
             ports.add(("tcp", HTTP_PORT))
         if route.certificates:
             ports.add(("tcp", HTTPS_PORT))
-    return await asyncio.to_thread(find_closed_ports, ports) if ports else []
+    redirects = {} if state.gateway is None else state.gateway.map_host_ports()
+    flows: set[PortFlow] = set()
+    for port in ports:
+        protocol, number = port
+        if protocol == "tcp" and number in redirects:
+            translated = {redirects[number]}
+        else:
+            targets = () if state.host_mesh is None else state.host_mesh.targets(port)
+            translated = {int(t.rpartition(" ")[2]) for t in targets if get_ip_version(t) == 4}
+        flows.update(PortFlow(protocol, number, target) for target in translated or {0})
+    return flows
 
 
-def find_closed_ports(ports: set[Port]) -> list[NodeProblem]:
+def find_closed_ports(flows: set[PortFlow]) -> list[NodeProblem]:
     """Return the problems of the calling thread's network namespace."""
     problems = []
     with closing(NftContext()) as context:
@@ -38,16 +60,26 @@ def find_closed_ports(ports: set[Port]) -> list[NodeProblem]:
             command = json.dumps({"nftables": [{"list": {"chain": reference}}]})
             with suppress(FirewallFailed):  # the chain may be gone
                 listing = json.loads(context.run(command, as_json=True))
-                if dropped := find_dropped_ports(listing, ports):
-                    problems.append(_describe(name, sorted(dropped)))
+                if dropped := find_dropped_flows(chain, listing, flows):
+                    problems.append(_describe(name, dropped, flows - dropped))
     return problems
 
 
-def _describe(chain: str, ports: list[Port]) -> NodeProblem:
-    names = ", ".join(f"{number}/{protocol}" for protocol, number in ports[:_MAX_NAMED_PORTS])
+def _describe(chain: str, dropped: set[PortFlow], passed: set[PortFlow]) -> NodeProblem:
+    ports = sorted({(flow.protocol, flow.published) for flow in dropped})
+    names = ", ".join(_describe_port(port, dropped, passed) for port in ports[:_MAX_NAMED_PORTS])
     names += " and more" if len(ports) > _MAX_NAMED_PORTS else ""
     message = (
         f"its own firewall drops the published port {names}: remove the rule that "
         f"`nft list chain {chain}` shows there"
     )
     return NodeProblem(reason="port-dropped", message=message, is_error=False)
+
+
+def _describe_port(port: Port, dropped: set[PortFlow], passed: set[PortFlow]) -> str:
+    protocol, number = port
+    name = f"{number}/{protocol}"
+    target = min(flow.translated for flow in dropped if flow[:2] == port)
+    if any(flow[:2] == port for flow in passed):
+        return f"{name} (only the connections that go on to port {target})"
+    return name if target in (0, number) else f"{name} (which goes on to port {target})"

@@ -2,16 +2,17 @@
 
 Published ports are forwarded, so input chains do not see them. Only plain rules count: a rule with
 another condition, or behind one that may accept the packet, is taken to be meant as it is.
+After destination NAT, `dport` is the translated port, and only `ct original proto-dst` is the
+published one.
 Source: libnftables-json(5).
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-Port = tuple[str, int]
-"""Protocol and port number."""
 _Json = Mapping[str, Any]
 
 _HOOKS: Final = frozenset({"prerouting", "forward"})
@@ -20,6 +21,19 @@ _DROPS: Final = frozenset({"drop", "reject"})
 _ESCAPES: Final = frozenset({"accept", "return", "jump", "goto", "vmap", "queue"})
 _WITHOUT_EFFECT: Final = frozenset({"counter", "log"})
 _INTERFACE_KEYS: Final = ("iif", "iifname")
+# No client from outside arrives on these.
+_INNER_INTERFACE: Final = re.compile(r"lo|docker0|docker_gwbridge|br-[0-9a-f]{12}")
+_CONNTRACK_PRIORITY: Final = -200
+# The kernel runs all NAT chains at this priority, whatever their own.
+_DSTNAT_PRIORITY: Final = -100
+
+
+class PortFlow(NamedTuple):
+    """The connections to a published port that the host translates to one port; 0 if to none."""
+
+    protocol: str
+    published: int
+    translated: int
 
 
 def select_foreign_chains(listing: _Json) -> list[_Json]:
@@ -35,24 +49,44 @@ def select_foreign_chains(listing: _Json) -> list[_Json]:
     ]
 
 
-def find_dropped_ports(listing: _Json, published: Set[Port]) -> set[Port]:
-    """Return the published ports that a chain drops, from `nft -j list chain`."""
-    undecided, dropped = set(published), set()
-    for rule in (item["rule"]["expr"] for item in listing["nftables"] if "rule" in item):
-        matches = [statement["match"] for statement in rule if "match" in statement]
-        actions = {key for statement in rule for key in statement} - _WITHOUT_EFFECT - {"match"}
-        ports = {port for port in undecided if not any(_excludes(m, port) for m in matches)}
-        if actions & _ESCAPES:
-            undecided -= ports
-        elif actions and actions <= _DROPS and _names_only_ports(matches):
-            dropped |= ports
-            undecided -= ports
+def find_dropped_flows(chain: _Json, listing: _Json, flows: Set[PortFlow]) -> set[PortFlow]:
+    """Return the flows that a chain surely drops. `listing` is from `nft -j list chain`."""
+    is_forward, priority = chain["hook"] == "forward", chain["prio"]
+    is_tracked = is_forward or priority > _CONNTRACK_PRIORITY
+    dropped = set(flows)
+    # At the priority of NAT itself, the order is unknown, so both must hold.
+    if not is_forward and priority <= _DSTNAT_PRIORITY:
+        ports = {flow: flow.published for flow in flows}
+        dropped &= _run_rules(listing, ports, is_tracked=is_tracked)
+    if is_forward or priority >= _DSTNAT_PRIORITY:
+        ports = {flow: flow.translated for flow in flows if flow.translated}
+        dropped &= _run_rules(listing, ports, is_tracked=is_tracked)
     return dropped
 
 
-def _names_only_ports(matches: Sequence[_Json]) -> bool:
+def _run_rules(
+    listing: _Json, packet_ports: Mapping[PortFlow, int], *, is_tracked: bool
+) -> set[PortFlow]:
+    """Return the dropped flows, given the destination port that their packets have here."""
+    undecided, dropped = set(packet_ports), set()
+    for rule in (item["rule"]["expr"] for item in listing["nftables"] if "rule" in item):
+        matches = [statement["match"] for statement in rule if "match" in statement]
+        actions = {key for statement in rule for key in statement} - _WITHOUT_EFFECT - {"match"}
+        flows = {f for f in undecided if not any(_excludes(m, f, packet_ports[f]) for m in matches)}
+        if actions & _ESCAPES:
+            undecided -= flows
+        elif actions and actions <= _DROPS and _names_only_ports(matches, is_tracked=is_tracked):
+            dropped |= flows
+            undecided -= flows
+    return dropped
+
+
+def _names_only_ports(matches: Sequence[_Json], *, is_tracked: bool) -> bool:
     subjects = {_get_subject(match) for match in matches}
-    return "port" in subjects and "" not in subjects
+    if "port" not in subjects or "" in subjects:
+        return False
+    # Before connection tracking, no `ct` condition holds.
+    return is_tracked or not any("ct" in match["left"] for match in matches)
 
 
 def _get_subject(match: _Json) -> str:
@@ -61,7 +95,8 @@ def _get_subject(match: _Json) -> str:
     if match["op"] not in ("==", "in") or not isinstance(left, Mapping):
         return ""
     meta_key, ct_key = (left.get(kind, {}).get("key") for kind in ("meta", "ct"))
-    if left.get("payload", {}).get("field") == "dport" or ct_key == "proto-dst":
+    is_original_port = ct_key == "proto-dst" and left["ct"].get("dir") == "original"
+    if left.get("payload", {}).get("field") == "dport" or is_original_port:
         is_literal = all(isinstance(bound, int) for pair in _iter_ranges(match) for bound in pair)
         return "port" if is_literal else ""
     if meta_key in _INTERFACE_KEYS:
@@ -69,11 +104,12 @@ def _get_subject(match: _Json) -> str:
     return "protocol" if meta_key == "l4proto" else "state" if ct_key == "state" else ""
 
 
-def _excludes(match: _Json, port: Port) -> bool:
-    """Return whether a condition surely fails for a new connection to a port."""
-    protocol, number = port
+def _excludes(match: _Json, flow: PortFlow, packet_port: int) -> bool:
+    """Return whether a condition surely fails for a new connection of a flow."""
+    protocol = flow.protocol
     match _get_subject(match):
         case "port":
+            number = flow.published if "ct" in match["left"] else packet_port
             header = match["left"].get("payload", {}).get("protocol", "th")
             is_listed = any(low <= number <= high for low, high in _iter_ranges(match))
             return header not in (protocol, "th") or not is_listed
@@ -82,7 +118,7 @@ def _excludes(match: _Json, port: Port) -> bool:
         case "state":
             return "new" not in _list_values(match)
         case "interface":
-            return [*_list_values(match)] == ["lo"]
+            return all(_INNER_INTERFACE.fullmatch(str(name)) for name in _list_values(match))
         case _:
             return False
 

@@ -152,6 +152,10 @@ class Gateway:
         self._holds.forget(container_id)
         self._dnat.forget(container_id)
 
+    def map_host_ports(self) -> dict[int, int]:
+        """Return the gateway's port for each TCP port that the host redirects to it for IPv4."""
+        return self._dnat.map_host_ports()
+
     def list_certificates(self, service_id: str) -> list[HostCertificate]:
         """Return the certificates that the proxy has for a service."""
         return self._proxy.list_certificates(service_id)

@@ -78,6 +78,14 @@ class GatewayDnat:
         """Drop the state of a container's sandbox."""
         self._clients.discard(container_id)
 
+    def map_host_ports(self) -> dict[int, int]:
+        """Return the gateway's port for each TCP port that the host redirects to it for IPv4."""
+        return {
+            int(key): int(target.rpartition(" ")[2])
+            for (map_name, key), target in self._host_elements().items()
+            if map_name == "routes4"
+        }
+
     async def diagnose(self) -> list[str]:
         """Return one message for each difference in the kernel's tables. Errors: Internal."""
         env = self._env

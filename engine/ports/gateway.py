@@ -36,6 +36,10 @@ class NodeGateway(Protocol):
     def forget(self, container_id: str) -> None:
         """Drop the state of a sandbox that is being removed."""
 
+    def map_host_ports(self) -> dict[int, int]:
+        """Return the gateway's port for each TCP port that the host redirects to it for IPv4."""
+        ...
+
     def list_certificates(self, service_id: str) -> list[HostCertificate]:
         """Return the certificates that the proxy has for a service."""
         ...

@@ -5,10 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from agent.core.port_drops import find_dropped_ports
+from agent.core.port_drops import PortFlow, find_dropped_flows
 
 RULES = json.loads((Path(__file__).parents[3] / "data/nft-rules.json").read_text())
 DROP = "tcp dport 8080 drop"
+TARGET_DROP = "tcp dport 8000 drop"
+ORIGINAL_DROP = "meta l4proto tcp ct original proto-dst 8080 drop"
 
 
 @pytest.mark.parametrize(
@@ -28,8 +30,40 @@ DROP = "tcp dport 8080 drop"
     ],
 )
 def test_only_a_rule_that_closes_the_port_for_everybody_counts(rules, is_dropped):
+    dropped = find_drops(rules, "prerouting", -150, {8080})
+
+    assert dropped == ({8080} if is_dropped else set())
+
+
+@pytest.mark.parametrize(
+    ("hook", "priority", "rule", "targets", "dropped"),
+    [
+        ("forward", 0, DROP, {8000}, set()),
+        ("forward", -300, DROP, {8000}, set()),
+        ("prerouting", 0, DROP, {8000}, set()),
+        ("prerouting", -100, DROP, {8000}, set()),
+        ("prerouting", -101, DROP, {8000}, {8000}),
+        ("prerouting", -101, TARGET_DROP, {8000}, set()),
+        ("prerouting", -100, TARGET_DROP, {8000}, set()),
+        ("prerouting", -100, ORIGINAL_DROP, {8000}, {8000}),
+        ("prerouting", -300, ORIGINAL_DROP, {8000}, set()),
+        ("prerouting", 0, TARGET_DROP, {8000}, {8000}),
+        ("forward", 0, TARGET_DROP, {8000, 8080}, {8000}),
+        ("forward", 0, DROP, {8000, 8080}, {8080}),
+        ("forward", 0, ORIGINAL_DROP, {8000, 8080}, {8000, 8080}),
+        ("forward", 0, "iifname docker_gwbridge tcp dport 8000 drop", {8000}, set()),
+        ("forward", 0, "meta l4proto tcp ct reply proto-dst 8080 drop", {8000}, set()),
+    ],
+)
+def test_chain_after_destination_nat_sees_the_translated_port(
+    hook, priority, rule, targets, dropped
+):
+    assert find_drops([rule], hook, priority, targets) == dropped
+
+
+def find_drops(rules, hook, priority, targets):
+    """Return the translated ports of the dropped connections to 8080/tcp."""
     listing = {"nftables": [{"rule": {"expr": RULES[rule]}} for rule in rules]}
-
-    dropped = find_dropped_ports(listing, {("tcp", 8080), ("udp", 53)})
-
-    assert dropped == ({("tcp", 8080)} if is_dropped else set())
+    flows = {PortFlow("udp", 53, 53), *(PortFlow("tcp", 8080, target) for target in targets)}
+    chain = {"hook": hook, "prio": priority}
+    return {flow.translated for flow in find_dropped_flows(chain, listing, flows)}
