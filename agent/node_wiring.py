@@ -35,8 +35,10 @@ from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsTaskFiles
 from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
+from agent.health.disconnected_tasks import check_disconnected_tasks
 from agent.health.disks import DiskWatch
 from agent.health.monitor import HealthMonitor
+from agent.health.paused_tasks import check_paused_tasks
 from agent.health.silent_gateway import check_gateway
 from agent.health.stopped_processes import check_stopped_processes
 from agent.overlay.bridge_subnets import BridgeSubnets
@@ -155,6 +157,10 @@ def new_node(
             get_allowed_privileges=lambda: settings.current.allow_service_privileges,
         )
     )
+    health.add_check(
+        "the tasks' networks",
+        partial(check_disconnected_tasks, worker.list_running_tasks, engine.containers.store.all),
+    )
 
     def open_channel(
         open_remote: Callable[[str, Credentials], AnyChannel],
@@ -217,6 +223,7 @@ def _create_health_monitor(
     health = HealthMonitor(clock, random)
     health.add_problem_source("the host's network", engine.keeper.list_problems)
     health.add_check("the tasks' processes", partial(check_stopped_processes, list_pids))
+    health.add_check("paused tasks", partial(check_paused_tasks, engine.containers))
     ask_gateway = EngineOverlay(engine.overlay).gateway_report
     health.add_check("the gateway", partial(check_gateway, ask_gateway, clock))
     health.add_check("the host's firewall", partial(check_host_firewall, engine.overlay.state))

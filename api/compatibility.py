@@ -445,7 +445,8 @@ CORRECTIONS: Final = (
         "is a warning of `skep status`, so `--strict` exits with 1",
     ),
     _for_all_levels(
-        "a full disk, a stopped task, a hanging pull or gateway, or a firewall that stays flushed",
+        "a full disk, a stopped, paused or disconnected task, a hanging pull or gateway, or a "
+        "firewall that stays flushed",
         "is at most a warning",
         "is an error of `skep status`",
     ),

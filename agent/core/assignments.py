@@ -71,3 +71,11 @@ class Assignments:
             self.networks,
         )
         return {(type(item), item.ID): item for items in by_kind for item in items.values()}
+
+
+class RunningTask(Struct, frozen=True):
+    """A task that runs and should go on; `networks` has at least its networks, by id."""
+
+    task: AssignedTask
+    container_id: str
+    networks: Mapping[str, ClusterNetwork]

@@ -276,7 +276,8 @@ def _get_stop_timeout_s(spec: ContainerSpec) -> int | None:
     return -(-spec.StopGracePeriod // _NS_PER_S)
 
 
-def _is_predefined(network: ClusterNetwork) -> bool:
+def is_predefined(network: ClusterNetwork) -> bool:
+    """Return whether a swarm network stands for each node's own `host`, `none` or `bridge`."""
     return network.Spec.Labels.get(PREDEFINED_LABEL) == "true"
 
 
@@ -292,7 +293,7 @@ def _choose_network_mode(task: AssignedTask, networks: Mapping[str, ClusterNetwo
         raise NoSuchNetwork(missing_ids[0])
     attached_networks = [networks[attachment.NetworkID] for attachment in task.Networks]
     for network in sorted(attached_networks, key=lambda network: network.Spec.Ingress):
-        return network.Spec.Name if _is_predefined(network) else network.ID
+        return network.Spec.Name if is_predefined(network) else network.ID
     return ""
 
 
@@ -300,7 +301,7 @@ def _build_networking_config(
     task: AssignedTask, networks: Mapping[str, ClusterNetwork]
 ) -> NetworkingConfig | None:
     """Return the endpoints on the cluster's networks, with the addresses from the managers."""
-    if any(_is_predefined(networks[attachment.NetworkID]) for attachment in task.Networks):
+    if any(is_predefined(networks[attachment.NetworkID]) for attachment in task.Networks):
         return None
     endpoints: dict[str, EndpointSettings | None] = {}
     for attachment in task.Networks:

@@ -15,7 +15,7 @@ from typing import Any
 import structlog
 from msgspec.structs import replace
 
-from agent.core.assignments import Assignments, AssignmentsMessage
+from agent.core.assignments import Assignments, AssignmentsMessage, RunningTask
 from agent.core.step import is_terminal
 from agent.core.task_to_container import (
     TaskContainer,
@@ -134,6 +134,16 @@ class TaskWorker:
     def error_message(self) -> str:
         """Why the node accepts no new tasks; "" if it does."""
         return self._disk.error_message
+
+    def list_running_tasks(self) -> list[RunningTask]:
+        """Return the tasks that have a container, run, and are not being stopped."""
+        return [
+            RunningTask(runner.task, container_id, self._assignments.networks)
+            for runner in self._runners.values()
+            if runner.status.State is TaskState.RUNNING
+            and runner.task.DesiredState <= TaskState.COMPLETE
+            and (container_id := runner.container_id)
+        ]
 
     async def run(self) -> None:
         """Resume stored tasks and run new ones, until cancelled."""

@@ -79,11 +79,19 @@ async def _pause_during_commit(
     if not should_pause or record.state.status is not Status.RUNNING:
         yield
         return
-    await pause(env, record.id)
+    live = env.live.get_or_create(record.id)
+    # Set before the pause, so that the node never reports this pause as a user's.
+    if is_only_commit := live.commit_started_s is None:
+        live.commit_started_s = env.clock.now_s()
     try:
-        yield
+        await pause(env, record.id)
+        try:
+            yield
+        finally:
+            await run_to_completion(_resume(env, record.id))
     finally:
-        await run_to_completion(_resume(env, record.id))
+        if is_only_commit:
+            live.commit_started_s = None
 
 
 async def _resume(env: ContainersEnv, container_id: str) -> None:

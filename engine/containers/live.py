@@ -83,6 +83,7 @@ class LiveContainer:
     restart_attempts:  consecutive restarts by the restart policy, for the back-off.
     readers:           clients that are still reading the process's output.
     launching:         pending from the creation of the process until its outcome is recorded.
+    commit_started_s:  when `docker commit` paused the container; None outside a commit.
     """
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -104,6 +105,7 @@ class LiveContainer:
     restart_attempts: int = 0
     readers: set[asyncio.Future[None]] = field(default_factory=set)
     launching: asyncio.Future[None] | None = None
+    commit_started_s: float | None = None
 
     @contextmanager
     def mark_launching(self) -> Iterator[None]:

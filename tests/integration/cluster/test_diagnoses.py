@@ -15,6 +15,7 @@ from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.lan import read_cmdline
 from tests.integration.cluster.services import create_service, running_tasks, wait_for_tasks
+from tests.integration.cluster.test_overlay import HOSTNAME_SERVER, host_netns, try_http_get
 from tests.integration.node.node import wait_until
 
 NEEDS_NEW_SWARM = True
@@ -111,6 +112,61 @@ def test_stopped_monitor_is_named(swarm: Cluster, manager: Host) -> None:
 def test_published_port_that_the_host_drops_is_named(swarm: Cluster, manager: Host) -> None:
     with firewall(swarm[1], "prerouting", "iifname eth0 tcp dport { 22, 8080 } counter drop"):
         wait_for_problem(manager, "its own firewall drops the published port 8080/tcp")
+
+
+def test_forward_chain_drops_a_published_port_by_its_target_port(
+    swarm: Cluster, manager: Host
+) -> None:
+    worker = swarm[1]
+    only_there = f"--constraint=node.hostname=={worker.hostname}"
+    options = (only_there, "--stop-grace-period=1s", "-p", "8083:80")
+    create_service(manager, "solo", *options, *HOSTNAME_SERVER)
+    wait_for_tasks(manager, "solo", 1)
+
+    def is_answered() -> bool:
+        return bool(try_http_get(host_netns(manager), worker.address, 8083))
+
+    with firewall(worker, "forward", "tcp dport 8083 drop"):
+        wait_until(is_answered, "an answer of the task", 30)
+        assert "its own firewall" not in worker.skep("doctor", check=False)
+    with firewall(worker, "forward", "tcp dport 80 drop"):
+        wait_for_problem(manager, "8083/tcp (which goes on to port 80)")
+        assert not is_answered()
+    manager.docker("service", "rm", "solo")
+
+
+def test_paused_task_is_named_with_its_remedy(swarm: Cluster, manager: Host) -> None:
+    worker = swarm[1]
+    name = worker.docker("ps", "--format={{.Names}}", "--filter=name=web").stdout.strip()
+    worker.docker("pause", name)
+    try:
+        wait_for_problem(manager, f"task-paused {worker.hostname}: task {name} is paused")
+        assert f"`docker unpause {name}`" in worker.skep("doctor", check=False)
+    finally:
+        worker.docker("unpause", name)
+
+
+def test_disconnected_task_is_named_until_it_is_replaced(swarm: Cluster, manager: Host) -> None:
+    worker = swarm[1]
+    manager.docker("network", "create", "--driver=overlay", "back")
+    only_there = f"--constraint=node.hostname=={worker.hostname}"
+    options = (only_there, "--stop-grace-period=1s", "--network=back")
+    create_service(manager, "cache", *options, *HOSTNAME_SERVER)
+    wait_for_tasks(manager, "cache", 1)
+
+    def get_container() -> str:
+        return worker.docker("ps", "-q", "--filter=name=cache").stdout.strip()
+
+    worker.docker("network", "disconnect", "back", old := get_container())
+    wait_for_problem(manager, "network back: replace it with `docker service update --force cache`")
+
+    manager.docker("service", "update", "--detach", "--force", "cache")
+    wait_until(lambda: get_container() not in ("", old), "the new task", 30)
+    wait_until(lambda: list_problems(manager) == [], "an empty status", 60)
+    new = get_container()
+    request = ("exec", new, "wget", "-qO-", "http://cache")
+    wait_until(lambda: new in worker.docker(*request, check=False).stdout, "its answer", 30)
+    manager.docker("service", "rm", "cache")
 
 
 def test_stopped_gateway_is_named(swarm: Cluster, manager: Host) -> None:
