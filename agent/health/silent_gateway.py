@@ -13,7 +13,7 @@ from process.tasks import wait_first
 _TIMEOUT_S: Final = 5.0
 _SILENT: Final = NodeProblem(
     reason="gateway-silent",
-    message="its HTTP gateway (HAProxy) hangs: end its processes with `kill -9`, and it starts again",
+    message="its HTTP gateway (HAProxy) hangs: `kill -9` its processes, and it starts again",
 )
 
 
