@@ -44,6 +44,10 @@ class Operator:
         self.shop.run(example("tutorial.md", "first"))
         self.shop.run(_CREATE_CATALOG.format(registry=self.shop.registry.host))
 
+    def set_rebalancing(self, *, is_on):
+        change = "--label-add skep.rebalance=auto" if is_on else "--label-rm skep.rebalance"
+        self.shop.run(f"docker service update -d {change} catalog")
+
     def rest(self, _chance):
         yield
 

@@ -43,7 +43,22 @@ class Round:
         self.title = f"{operation}, {fault} at {self._victim.hostname}{role}, {self._duration_s} s"
 
     def run(self):
+        if self._operation != "rest":
+            self._run()
+            return
+        self._began_s = time.monotonic()
+        # Rebalancing after an earlier round also replaces tasks, and is not this fault's doing.
+        self._operator.set_rebalancing(is_on=False)
+        self._wait_for("the catalog", self._operator.list_differences)
+        self._wait_for("the containers", self._list_orphans)
         tasks = self._list_running_tasks()
+        self._run()
+        is_short = self._duration_s <= self._fault.keeps_tasks_s
+        if is_short and (lost := tasks - self._list_running_tasks()):
+            self.violations.append(f"{len(lost)} tasks were replaced")
+        self._operator.set_rebalancing(is_on=True)
+
+    def _run(self):
         steps = getattr(self._operator, self._operation)(self._chance)
         next(steps)
         time.sleep(self._chance.uniform(0, 3))
@@ -62,9 +77,6 @@ class Round:
         self._wait_for("`skep status`", self._list_problems)
         self._shop.check_orders(self._traffic.orders.copy())
         self._check_failures(has_spare=has_spare)
-        is_short = self._duration_s <= self._fault.keeps_tasks_s
-        if self._operation == "rest" and is_short and (lost := tasks - self._list_running_tasks()):
-            self.violations.append(f"{len(lost)} tasks were replaced")
 
     def _watch_fault(self):
         while time.monotonic() - self._began_s < self._duration_s:
