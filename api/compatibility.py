@@ -461,7 +461,7 @@ CORRECTIONS: Final = (
         "follows the narrowest link between nodes",
     ),
     _for_all_levels(
-        "a wrong clock, a dropped published port, or a start that is overdue",
+        "a wrong clock, a published port that is dropped or not yet open, or an overdue start",
         "is not reported",
         "is a warning of `skep status`, so `--strict` exits with 1",
     ),

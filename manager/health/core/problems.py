@@ -14,6 +14,7 @@ from api.types.nodes import NodeState
 from api.types.overview import Finding
 from api.types.overview import FindingLevel as Level
 from manager.core.store.query import View
+from manager.gateway.core.certificate_label import list_host_names
 from manager.overview.core.finding import FindingSubject, join_names
 from process.printable import sanitize_line
 
@@ -39,6 +40,8 @@ def check_node_problems(
             for problem in report.problems if shows_text else _hide_text(report):
                 names_by_problem.setdefault(problem, []).append(node.display_name)
     for problem, names in names_by_problem.items():
+        if problem.reason == "network-starting" and not _has_public_service(view):
+            continue  # the node cannot know that it has nothing to open
         level = Level.ERROR if problem.is_error else Level.WARNING
         if len(names) > _MAX_SEPARATE_NODES:
             message = f"{join_names(names)}: {problem.message}"
@@ -48,6 +51,12 @@ def check_node_problems(
         for name in names:
             subject = FindingSubject("node", name)
             yield subject.report(level, problem.reason, problem.message, suggest_doctor(name))
+
+
+def _has_public_service(view: View) -> bool:
+    """Return whether a service publishes a port, or has a host name at the gateway."""
+    services = view.unfiltered.services.scan()
+    return any(s.endpoint.Ports or list_host_names(s.spec.Labels) for s in services)
 
 
 def _blame_leaders_clock(

@@ -3,9 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
+from api.types.cluster_networks import Endpoint, PortConfig
 from api.types.node_health import BrokenPath, HealthReport, NodeProblem, PathFault
 from api.types.nodes import NodeState, NodeStatus
 from api.types.tasks import TaskState, TaskStatus
+from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
 from manager.overview.core import overview
 from manager.overview.core.cluster import Voter
@@ -24,8 +26,12 @@ def report_broken(pairs, fault=PathFault.BLOCKED, **fields):
     return {node_id: HealthReport(broken_paths=tuple(paths[node_id])) for node_id in paths}
 
 
-async def list_problems(reports, workers, *, down=(), serving=(), sees_whole_cluster=True, **facts):
+async def list_problems(
+    reports, workers, *, down=(), serving=(), services=(), sees_whole_cluster=True, **facts
+):
     def create(tx):
+        for service in services:
+            tx.services.create(service)
         tx.nodes.remove("m1")
         for node in map(worker_node, range(1, workers + 1)):
             status = NodeStatus(State=NodeState.DOWN) if node.id in down else node.status
@@ -57,6 +63,18 @@ async def test_broken_pair_is_named_with_addresses_port_and_remedy():
         "host-w1 (10.0.1.1) cannot reach host-w2 (10.0.1.2): the machines answer, but their "
         "tunnel does not: open UDP port 4789 in both directions",
     )
+
+
+@pytest.mark.parametrize("ports", [[], [PortConfig(TargetPort=80, PublishedPort=8080)]])
+async def test_starting_node_is_named_only_if_it_has_a_port_to_open(ports):
+    starting = NodeProblem(reason="network-starting", message="not open yet", is_error=False)
+    service = Service(id="web", endpoint=Endpoint(Ports=ports))
+
+    problems = await list_problems(
+        {"w1": HealthReport(problems=(starting,))}, 1, services=[service]
+    )
+
+    assert ("network-starting" in [finding.Reason for finding in problems]) == bool(ports)
 
 
 async def test_reports_of_all_peers_are_one_finding_about_the_culprit():
