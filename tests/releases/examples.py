@@ -243,6 +243,7 @@ class Chapter:
 
     has_tls:       each daemon has a TLS port for users who log in.
     has_registry:  `$REGISTRY` has `base:1` for three platforms, and `$ROOTFS_URL` is a tar file.
+    ends_anew:     the last steps create a new cluster.
     heartbeat:     also the period of the nodes' statistics.
     corrections:   the only differences from the transcript, besides new fields of JSON.
     """
@@ -251,6 +252,7 @@ class Chapter:
     steps: Sequence[Step]
     has_tls: bool = False
     has_registry: bool = False
+    ends_anew: bool = False
     heartbeat: str = "1m"
     corrections: Sequence[Correction] = ()
 
@@ -265,7 +267,7 @@ CHAPTERS: Mapping[str, Chapter] = {
     "0.3.0-deploys": Chapter("0.3.0", deploys.STEPS, corrections=deploys.CORRECTIONS),
     "0.3.0-objects": Chapter("0.3.0", objects.STEPS, heartbeat="15s"),
     "0.3.0-remote": Chapter("0.3.0", remote.STEPS, has_tls=True, has_registry=True),
-    "0.3.0-setup": Chapter("0.3.0", setup.STEPS, has_registry=True),
+    "0.3.0-setup": Chapter("0.3.0", setup.STEPS, has_registry=True, ends_anew=True),
 }
 
 _NO_COMMANDS = "a drawing, output or settings"

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from api.compatibility import CORRECTIONS
+from api.compatibility import CORRECTIONS, NEWEST_LEVEL
 from api.formats import CLUSTER_SCHEMA
 from tests.docker_plugins import CONFIGS
 from tests.integration.cluster.hosts import Cluster
@@ -87,6 +87,8 @@ def test_examples_give_the_results_of_their_release(name: str, tmp_path: Path) -
     release = unpack_release(RELEASES[version], version, tmp_path)
     with start_cluster(release, chapter) as hosts:
         upgrade(hosts, version)
+        kept_level = "0.3.0" if version == "0.3.0" else "0.2.0"
+        assert hosts[0].skep("compatibility", "show", "-q").strip() == kept_level
 
         transcript = run_steps(hosts, release, chapter.steps, write_command(ROOT, tmp_path / "bin"))
 
@@ -95,4 +97,4 @@ def test_examples_give_the_results_of_their_release(name: str, tmp_path: Path) -
         assert without_added_fields(transcript, recorded) == recorded.splitlines(), errors
         # Most chapters end with a cluster that the second host has restored from a backup.
         level = hosts[1].skep("compatibility", "show", "-q").strip()
-        assert level == ("0.3.0" if version == "0.3.0" else "0.2.0")
+        assert level == (NEWEST_LEVEL if chapter.ends_anew else kept_level)
