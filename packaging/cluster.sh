@@ -4,6 +4,7 @@
 #   cluster.sh down    remove it, with all its data
 #   SKEP_CLUSTER_NET      the first three numbers of its /24 network, 10.199.0 by default
 #   SKEP_CLUSTER_ACCESS   if 1, open TLS ports and make two nodes workers, for logins and scopes
+#   SKEP_CLUSTER_MANAGERS how many nodes of a new cluster are managers: 1, 2 or 3, the default
 #   SKEP_CLUSTER_CGROUP   the parent cgroup of its containers, skep-cluster by default
 #
 # The nodes share a bridge in a network namespace of its own, and reach the internet through
@@ -18,6 +19,7 @@ data=/var/lib/$name
 certs=$data/certs
 run=/run/$name
 has_access=${SKEP_CLUSTER_ACCESS:-0}
+manager_count=${SKEP_CLUSTER_MANAGERS:-3}
 nodes=(1 2 3)
 
 fail() {
@@ -154,10 +156,13 @@ wait_for_node() {
 }
 
 form_swarm() {
-    local token
+    local role
     on_node 1 swarm init --advertise-addr "$(address 1)" >/dev/null
-    token=$(on_node 1 swarm join-token -q manager)
-    for node in "${nodes[@]:1}"; do join_swarm "$node" "$token"; done
+    for node in "${nodes[@]:1}"; do
+        role=manager
+        [ "$node" -le "$manager_count" ] || role=worker
+        join_swarm "$node" "$(on_node 1 swarm join-token -q "$role")"
+    done
 }
 
 join_swarm() { # on a slow machine, a join outlasts its command
@@ -208,6 +213,7 @@ import_images() {
 
 up() {
     docker=$(packaging/docker_cli.sh) || fail "The cluster needs the docker command."
+    [[ $manager_count == [123] ]] || fail "SKEP_CLUSTER_MANAGERS must be 1, 2 or 3."
     local is_new=
     if [ ! -e "$data/created" ]; then
         # A half-made cluster is removed; one that may have the user's data never is.

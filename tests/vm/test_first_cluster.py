@@ -25,7 +25,10 @@ make down
 
 @pytest.mark.timeout(3000)
 def test_readme_releases_a_canary_and_a_rotation_reaches_every_task():
+    # An emulated machine is too slow for three managers, and for the default heartbeat.
     changes = {
+        "make cluster  ": "make cluster SKEP_CLUSTER_MANAGERS=1  ",
+        "echo Bonjour": "docker swarm update --dispatcher-heartbeat 2m\necho Bonjour",
         "make down  ": _ROTATION,
         "=canary ": "=canary --label skep.rollout.bake=1s --label skep.rollout.min-requests=0 ",
     }
