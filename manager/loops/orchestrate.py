@@ -32,6 +32,7 @@ from manager.core.orchestrator.reconcile import reconcile
 from manager.core.orchestrator.replicated import get_replicas
 from manager.core.orchestrator.slot_index import SlotIndex
 from manager.core.orchestrator.slots import is_global
+from manager.core.orchestrator.updater import is_updating
 from manager.core.orchestrator.view import ServiceView, is_temporarily_down, is_up
 from manager.core.scheduler.cut_off import CutOffNodes
 from manager.core.store.apply import StoreEvent
@@ -272,7 +273,7 @@ class OrchestrateLoop:
         is_replacing = any(
             t.replaced_task_id for t, _ in nodes if t.desired_state is TaskState.READY
         )
-        is_waiting = is_stranded or is_replacing or view.unmet_dependencies
+        is_waiting = is_stranded or is_replacing or view.unmet_dependencies or is_updating(service)
         if is_waiting or view.should_rebalance or is_global(service):
             self._node_dependent_ids.add(service.id)
         if any(is_moving_tasks(node) for _, node in nodes):

@@ -63,6 +63,7 @@ def build_service_view(
     has_dependencies = DEPENDS_ON_LABEL in service.spec.Labels and not service.is_removed
     unmet = describe_unmet_conditions(view, service) if has_dependencies else ""
     is_held = bool(unmet) and not has_started(view, service)
+    awaited_node = "" if is_held else describe_awaited_node(view, service)
     is_of_new_stack = has_new_defaults(view, service.spec)
     is_guarded = is_of_new_stack or is_rushed(service)
     ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
@@ -73,7 +74,8 @@ def build_service_view(
         log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
         history_limit=get_history_limit(view),
         should_rebalance=is_rebalanced,
-        unmet_dependencies=unmet if is_held else describe_awaited_node(view, service),
+        unmet_dependencies=unmet if is_held else awaited_node,
+        awaits_node=bool(awaited_node),
         held_versions=list_unstarted_versions(view, service) if unmet else frozenset(),
         started_release=find_unrecorded_release(view, service) if has_dependencies else "",
         rollout=rollout,

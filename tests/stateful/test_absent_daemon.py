@@ -30,19 +30,24 @@ def machine():
     machine.cluster.close()
 
 
-def update_without_daemon(machine, kind, database_network="front"):
-    """Update a service while the database's node is cut off; return that node's id."""
+def deploy(machine, kind, database_network="front"):
+    """Create a database and a service of this kind; return the id of the database's node."""
     cluster = machine.cluster
     database = replace(KINDS["stateful"], Name="zz-db", Mode=replicas(1))
-    cluster.call(
-        create_service(cluster.env, toggle_reference(cluster.view, database, database_network))
-    )
+    database = toggle_reference(cluster.view, database, database_network)
+    cluster.call(create_service(cluster.env, database))
     machine.create(kind, pause_s=10)
     (task,) = cluster.view.tasks.by(service=cluster.services[1].id)
-    cluster.cut_off(task.node_id, loses_power=False)
-    cluster.wait(25)
-    machine.update_image(0, crashes=False, pause_s=30)
     return task.node_id
+
+
+def update_without_daemon(machine, kind, database_network="front"):
+    """Update a service while the database's node is cut off; return that node's id."""
+    node_id = deploy(machine, kind, database_network)
+    machine.cluster.cut_off(node_id, loses_power=False)
+    machine.cluster.wait(25)
+    machine.update_image(0, crashes=False, pause_s=30)
+    return node_id
 
 
 def has_updated_task(machine):
@@ -67,6 +72,23 @@ def test_update_waits_for_the_node_and_then_completes(machine, kind):
     cluster.wait(10)
     assert has_updated_task(machine)
     machine.converge(finishes_rollouts=True)
+
+
+def test_replacement_that_is_still_starting_is_cancelled_without_a_rollback(machine, monkeypatch):
+    cluster = machine.cluster
+    node_id = deploy(machine, "auto-rollback")
+    machine.set_availability(node_id, "pause", pause_s=1)
+    with monkeypatch.context() as patch:
+        patch.setattr("tests.stateful.agent._START_S", 25)
+        machine.update_image(0, crashes=False, pause_s=0.5)
+        cluster.cut_off(node_id, loses_power=False)
+        cluster.wait(40)
+    assert not has_updated_task(machine)
+
+    cluster.reconnect(node_id)
+    cluster.wait(60)
+
+    assert cluster.services[0].update_status.State == "completed"
 
 
 def test_drain_of_the_node_ends_the_wait(machine):

@@ -99,6 +99,7 @@ def update(draft: ServiceDraft) -> None:
     if status is None:
         _cancel_replacements_of_other_order(draft)
     _include_next_slots(draft)
+    _cancel_starting_replacements(draft)
     _stop_tasks_before_completed(draft)
     _make_room(draft)
     slots = _classify_slots(draft)
@@ -199,6 +200,16 @@ def _cancel_replacements_of_other_order(draft: ServiceDraft) -> None:
             is_stop_first = bool(task.replaced_task_id)
             is_waiting = is_stop_first or is_refused_by_scheduler(task)
             if is_waiting and is_stop_first is is_start_first and not task.drained_node_id:
+                draft.set_desired_state(task, TaskState.SHUTDOWN)
+
+
+def _cancel_starting_replacements(draft: ServiceDraft) -> None:
+    """Cancel the replacements that began before the awaited node was missed. The next ones wait."""
+    if not draft.view.awaits_node:
+        return
+    for slot in _classify_slots(draft).values():
+        for task in slot.clean if _has_running_task(slot) else ():
+            if task.desired_state is TaskState.RUNNING and task.status.State < TaskState.RUNNING:
                 draft.set_desired_state(task, TaskState.SHUTDOWN)
 
 

@@ -38,6 +38,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     history_limit:       ended tasks kept per slot; a negative number keeps all.
     should_rebalance:    running tasks may be moved to balance the load.
     unmet_dependencies:  describes the dependencies that block the current spec's tasks; "" if none.
+    awaits_node:         that dependency is a node without its daemon (anchors.py).
     held_versions:       the earlier spec versions whose tasks wait for dependencies too.
     started_release:     the current release, if it has run and the service should store that.
     rollout, stable:     during a rollout, its state and the service with its stable spec.
@@ -64,6 +65,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     history_limit: int = 5
     should_rebalance: bool = False
     unmet_dependencies: str = ""
+    awaits_node: bool = False
     held_versions: frozenset[int] = frozenset()
     started_release: str = ""
     rollout: Rollout | None = None
